@@ -404,7 +404,7 @@ class NodeRun:
         report = self._report(foundation)
         login = dict if self._entrance is None else self._entrance.own_client_settings
         address = own_address(self._settings, foundation.ports)
-        tables = KeeperProcess(self._settings, node.node_id, address, tasks, login, partial(wait_for_standbys, node))
+        tables = KeeperProcess(self._settings, node.node_id, address, tasks, login, partial(wait_for_standbys, node), node.cluster_id)
         node.tables = tables
         self._publisher.add(tables)
         self._metrics.add_source(tables.families)
@@ -532,6 +532,7 @@ class NodeRun:
             self._settings,
             tasks,
             node_id=foundation.node.node_id,
+            cluster_id=foundation.node.cluster_id,
             configuration=self._configuration,
             metadata=self._publisher,
             partitions=foundation.node.partitions,

@@ -27,7 +27,7 @@ from pyiceberg.exceptions import BadRequestError
 from odradek.base.errors import OdradekError
 from odradek.base.identifiers import TopicPartition, Uuid, uuid_to_text
 from odradek.base.structured_log import LogFormat, configure
-from odradek.broker.tables.assignment import AssignedTable
+from odradek.broker.tables.assignment import AssignedTable, ClusterHistory
 from odradek.changes.placeholders import Placeholder
 from odradek.client.admin.admin_client import AdminClient, connected
 from odradek.client.connection.broker_connection import VERSION, ClientIdentity
@@ -38,6 +38,7 @@ from odradek.config.client.load import load_client_settings
 from odradek.config.client.security_settings import SECURITY_SETTINGS
 from odradek.iceberg.registered_values import RegisteredValues
 from odradek.iceberg.rounds import ROUNDS_MAX, Rounds
+from odradek.iceberg.table_owner import ClusterAsOwner
 from odradek.iceberg.topic_writer import TopicKeeping
 from odradek.serde.registry_client import RegistryClient
 from odradek.tables.catalog import catalog_properties
@@ -175,6 +176,8 @@ class Keeper:
             values = None if self._registry is None else RegisteredValues(self._registry, unwraps_events=assigned.is_keyed)
             keeping = TopicKeeping(topic, self._admin, reader, table, self._pool, values, form, partial(self._on_step, topic))
             opened = self._opened[topic] = identity, keeping
+        leader_epochs = {index: partition.leader_epoch for index, partition in described.partitions.items()}
+        opened[1].set_owner(ClusterAsOwner(ClusterHistory(*assigned.history), leader_epochs))
         return opened[1]
 
     def _on_step(self, topic: str, report: Mapping[str, object]) -> None:

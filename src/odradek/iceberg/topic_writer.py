@@ -34,7 +34,7 @@ from odradek.iceberg.keyed_records import KeyedRecords
 from odradek.iceberg.registered_values import RegisteredValues
 from odradek.iceberg.table_history import TableHistory
 from odradek.tables.copy_audit import EXACT_PROPERTY, TAG, VERSIONS_PROPERTY, WARNING_PROPERTY, CopyAudit
-from odradek.tables.iceberg_table import DECODES_KEYS_PROPERTY, IcebergTable, with_storable_timestamps
+from odradek.tables.iceberg_table import DECODES_KEYS_PROPERTY, IcebergTable, TableOwner, with_storable_timestamps
 from odradek.tables.layout import Form, Layout, misfits_text
 from odradek.tables.log_position import LogPosition
 from odradek.tables.maintenance import Maintenance
@@ -107,6 +107,10 @@ class TopicKeeping:
         if table.is_keyed or values is not None:
             table.defaults[EXACT_PROPERTY] = "true"
 
+    def set_owner(self, owner: TableOwner) -> None:
+        """From now on, change the table only if it belongs to `owner`."""
+        self._table.owner = owner
+
     @property
     def may_differ(self) -> bool:
         return any(self._properties.get(name) for name in (WARNING_PROPERTY, *MISSED_PROPERTIES))
@@ -177,7 +181,10 @@ class TopicKeeping:
     async def maintain(self, now_ms: int) -> bool:
         """Expire snapshots and compact files if that is due. Return whether work may be left."""
         table = self._table.table
-        return table is not None and await self._blocking(partial(self._maintenance.run_if_due, table, now_ms))
+        if table is None:
+            return False
+        await self._blocking(partial(self._table.check_owner, table))
+        return await self._blocking(partial(self._maintenance.run_if_due, table, now_ms))
 
     async def _resume(
         self, partitions: Collection[TopicPartition], stored: dict[int, LogPosition], history: TableHistory

@@ -49,6 +49,12 @@ def catalog_properties(warehouse: str, catalog: str, environment: Mapping[str, s
     return properties | {"type": "sql", "uri": catalog}
 
 
+def catalog_file(properties: Mapping[str, str]) -> Path | None:
+    """The file of a SQLite catalog with these properties."""
+    uri = properties.get("uri", "")
+    return Path(uri.removeprefix(_SQLITE).partition("?")[0]) if uri.startswith(_SQLITE) else None
+
+
 def _store(environment: Mapping[str, str]) -> dict[str, str]:
     """The S3 properties, from the standard AWS environment variables."""
     variables = {

@@ -11,7 +11,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Final, final
+from typing import Final, Protocol, final
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -20,6 +20,7 @@ from pyiceberg.catalog import Catalog, load_catalog
 from pyiceberg.exceptions import CommitFailedException, CommitStateUnknownException, ForbiddenError, NoSuchTableError
 from pyiceberg.io.pyarrow import schema_to_pyarrow
 from pyiceberg.table import Table
+from pyiceberg.table.update import SetPropertiesUpdate
 
 from odradek.base.errors import OdradekError
 from odradek.tables.catalog import CATALOG_NAME, LOCAL_SCHEME
@@ -34,8 +35,8 @@ from odradek.tables.object_stores import UPLOAD_TIMEOUT
 from odradek.tables.profile_file_io import PROFILE_IO, S3_SCHEMES
 from odradek.tables.projection import has_null_struct_collection
 from odradek.tables.snapshot_expiry import MAX_AGE_PROPERTY, MIN_COUNT_PROPERTY
-from odradek.tables.snapshots import FileChanges, commit_snapshot, write_version_hint
-from odradek.tables.table_location import ensure_own_location
+from odradek.tables.snapshots import FileChanges, commit_snapshot, commit_updates, write_version_hint
+from odradek.tables.table_location import check_own_warehouse, ensure_own_location
 from odradek.tables.table_positions import follow_rollback, offsets_summary, position_properties, stored_positions
 from odradek.tables.typed_columns import with_types_replaced
 from odradek.tables.upserts import Upserts
@@ -73,6 +74,19 @@ class AnotherTopic(OdradekError):
     """The table belongs to another topic, which may be a deleted one of the same name."""
 
 
+class TableOwner(Protocol):
+    """The cluster that writes a table."""
+
+    @property
+    def properties(self) -> Mapping[str, str]:
+        """The table properties that name this owner."""
+        ...
+
+    def check(self, table_name: str, properties: Mapping[str, str], positions: Mapping[int, LogPosition]) -> None:
+        """Raise OdradekError unless the table belongs to this owner, or passes to it."""
+        ...
+
+
 @final
 class IcebergTable:
     """The table `namespace`.`name`. Its methods block, and propagate pyiceberg's catalog and storage errors."""
@@ -97,6 +111,7 @@ class IcebergTable:
         self._catalog = open_catalog(properties)
         ensure_namespace(self._catalog, namespace)
         self.table: Table | None = None
+        self.owner: TableOwner | None = None
 
     def positions(self) -> dict[int, LogPosition]:
         """Load the table and return its position in each partition. There are none if the table does not exist.
@@ -179,6 +194,18 @@ class IcebergTable:
         assert self.layout is not None, "the table exists"
         self.append(pa.Table.from_batches([], self.layout.schema), expected, positions)
 
+    def check_owner(self, table: Table) -> None:
+        """Raise OdradekError if the table belongs to another cluster or warehouse. Otherwise make sure that it names its owner."""
+        check_own_warehouse(table)
+        if self.owner is None:
+            return
+        for _ in range(ATTEMPTS_MAX):
+            self.owner.check(self._name, table.properties, stored_positions(table))
+            changed = {name: text for name, text in self.owner.properties.items() if table.properties.get(name) != text}
+            if not changed or commit_updates(table, [SetPropertiesUpdate(updates=changed)]):
+                return
+        raise OffsetsMoved(f"other writers keep changing {self._name}, so its owner could not be stored")
+
     @property
     def _name(self) -> str:
         return ".".join(self._identifier)
@@ -186,6 +213,8 @@ class IcebergTable:
     def _created(self, schema: pa.Schema) -> Table:
         properties = TABLE_PROPERTIES | self.defaults | {**self._first_properties, self._id_property: self._topic_id}
         properties |= {name.decode(): text.decode() for name, text in (schema.metadata or {}).items()}
+        if self.owner is not None:
+            properties |= self.owner.properties
         self.table = self._catalog.create_table_if_not_exists(self._identifier, schema, properties=properties)
         return self.table
 
@@ -198,6 +227,7 @@ class IcebergTable:
             )
         if self._id_property not in properties:
             raise OdradekError(f"the table {self._name} has another odradek.iceberg.mode: restore the setting, or rename or drop the table")
+        self.check_owner(table)
         if not any(follow_rollback(table) for _ in range(ATTEMPTS_MAX)):
             raise OffsetsMoved(f"other writers keep changing {self._name} after its rollback")
         return stored_positions(table)

@@ -1,26 +1,55 @@
-"""Keeps a new table out of the directory of a renamed one, where an engine's orphan cleanup for either would destroy the other."""
+"""Keeps a table out of another table's directory, where an engine's orphan cleanup for either would destroy the other.
+
+The other table may be a renamed one, one of another cluster, or the original of a table in a copied warehouse.
+"""
 
 from __future__ import annotations
 
 import logging
 from collections.abc import Iterator
 from itertools import islice
+from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 from uuid import UUID
 
 from pyiceberg.catalog import Catalog
-from pyiceberg.exceptions import CommitFailedException
+from pyiceberg.exceptions import CommitFailedException, ValidationError
+from pyiceberg.serializers import FromInputFile
 from pyiceberg.table import Table
 from pyiceberg.table.update import SetLocationUpdate
 from pyiceberg.typedef import Identifier
 
-from odradek.tables.snapshots import HINT_FILE, commit_updates
+from odradek.base.errors import OdradekError
+from odradek.tables.catalog import CATALOG_FILE, LOCAL_SCHEME, catalog_file
+from odradek.tables.snapshots import HINT_FILE, METADATA_SUFFIX, commit_updates
 
 log = logging.getLogger("odradek.tables")
 
 # A catalog with more tables is not searched.
 TABLES_MAX: Final = 200
+# The cluster that writes a topic's table (`odradek.iceberg.table_owner`).
+OWNER_PROPERTY: Final = "odradek.owner"
+
+
+class CopiedWarehouse(OdradekError):
+    """The catalog is a copy, and its table still has the paths of the original's files."""
+
+
+def check_own_warehouse(table: Table) -> None:
+    """Raise CopiedWarehouse if the table's files are in a directory warehouse that has another catalog file than the table's."""
+    own_file = catalog_file(table.catalog.properties)
+    location = table.location().removeprefix(LOCAL_SCHEME).removeprefix("file:")
+    if own_file is None or not location.startswith("/"):
+        return
+    # The location is WAREHOUSE/NAMESPACE/TABLE.
+    warehouse = Path(location).parent.parent
+    other_file = warehouse / CATALOG_FILE
+    if other_file.exists() and own_file.exists() and not other_file.samefile(own_file):
+        raise CopiedWarehouse(
+            f"the files of the table {'.'.join(table.name())} belong to the warehouse {warehouse}, "
+            f"of whose catalog {own_file} is a copy: use an empty warehouse, or remove that warehouse's {CATALOG_FILE} if nothing uses it"
+        )
 
 
 def ensure_own_location(table: Table) -> bool:
@@ -28,13 +57,27 @@ def ensure_own_location(table: Table) -> bool:
     location, suffix = table.location().rstrip("/"), f"-{table.metadata.table_uuid.hex}"
     if table.metadata.last_sequence_number or location.endswith(suffix):
         return False
-    if not table.io.new_input(f"{location}/metadata/{HINT_FILE}").exists() or tables_sharing_location(table) == set():
+    if not table.io.new_input(f"{location}/metadata/{HINT_FILE}").exists():
+        return False
+    if tables_sharing_location(table) == set() and not _is_used_by_another_cluster(table, location):
         return False
     if not commit_updates(table, [SetLocationUpdate(location=location + suffix)]):
         raise CommitFailedException(f"another writer has changed {'.'.join(table.name())} while it was being created")
     extra = {"table": ".".join(table.name()), "location": table.location()}
     log.warning("a new table has another location, because an earlier table may use the default one", extra=extra)
     return True
+
+
+def _is_used_by_another_cluster(table: Table, location: str) -> bool:
+    """A cluster with another catalog can have the same warehouse. The directory's version hint leads to its table."""
+    try:
+        with table.io.new_input(f"{location}/metadata/{HINT_FILE}").open() as stream:
+            version = stream.read().decode().strip()
+        earlier = FromInputFile.table_metadata(table.io.new_input(f"{location}/metadata/{version}{METADATA_SUFFIX}"))
+    except (FileNotFoundError, EOFError, ValueError, ValidationError):
+        # A purge of a dropped table leaves only the hint.
+        return False
+    return earlier.properties.get(OWNER_PROPERTY) not in (None, table.properties.get(OWNER_PROPERTY))
 
 
 def tables_sharing_location(table: Table) -> set[UUID] | None:

@@ -30,6 +30,7 @@ from tests.broker.small_node import NODE_ID, SmallNode
 from tests.simulator.machine.virtual_loop import InlineExecutor, VirtualLoop
 from tests.support.memory_bucket import MemoryBucket
 
+CLUSTER_ID = "east"
 TOPIC = "orders"
 INTERVAL_MS = 1_000
 
@@ -61,7 +62,7 @@ class FakeMetadata:
         is_failure, is_written = self._rng.random() < self.fault_ratio, self._rng.random() < 0.5
         if not is_failure or is_written:
             assert not isinstance(record, RemotePartitionDeleteMetadataRecord)
-            self.logs.setdefault(identity_of(record), RemoteLog()).replay(record)
+            self.logs.setdefault(identity_of(record), RemoteLog()).replay(record, self.topic.partitions[0].leader_epoch)
         if is_failure:
             raise MetadataUnavailable("there was no response in time")
 
@@ -91,6 +92,7 @@ class SmallTiering:
         given = {"node.id": str(NODE_ID), "remote.log.manager.task.interval.ms": str(INTERVAL_MS), **(settings or {})}
         parts = TieringParts(
             node_id=NodeId(NODE_ID),
+            cluster_id=CLUSTER_ID,
             store=BucketStore(self.bucket, pause=lambda _: None),
             metadata=self.metadata,
             pool=InlineExecutor(),

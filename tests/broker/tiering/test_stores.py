@@ -105,7 +105,8 @@ def test_objects_are_listed_with_names_that_tell_their_segment(bucket: Bucket) -
     found = sorted(bucket.objects())
 
     assert found[1] == StoredObject(object_name(SEGMENT, "log"), len(BATCHES))
-    assert {owner_of(listed.name) for listed in found} == {Owner(SEGMENT.topic_id, SEGMENT.topic_partition.partition, SEGMENT.segment_id)}
+    owner = Owner(SEGMENT.topic_id, SEGMENT.topic_partition.partition, SEGMENT.segment_id, SEGMENT.start_offset)
+    assert {owner_of(listed.name) for listed in found} == {owner}
 
 
 @pytest.mark.parametrize("name", ["README.md", "a/b/c/00000000000000000000-x.log", "orders/0/00000000000000000000-x.log", "orders/0/x.log"])

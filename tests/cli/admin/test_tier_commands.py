@@ -4,14 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from odradek.broker.tiering.stores.bucket_store import BucketStore
 from odradek.cli.problems import ExitCode
+from odradek.cli.tier import check
 from odradek.cli.tier.check import compare, still_missing
 from odradek.cli.tier.metadata import RemoteLogs
+from odradek.cli.tier.ownership import read_ownership
 from odradek.protocol.messages.delete_records import DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsResponse, DeleteRecordsTopic
 from odradek.storage.files.descriptors import DescriptorReserve
 from odradek.storage.files.filesystem import RealFileSystem
@@ -97,14 +100,52 @@ def test_check_removes_what_nobody_knows_and_leaves_what_may_be_anothers(shell: 
     foreign.parent.mkdir(parents=True)
     foreign.write_bytes(b"another cluster's")
 
-    found = shell("tier", "check", "--store", archive.as_uri(), "-o", "json")
-    removed = shell("tier", "check", "--store", archive.as_uri(), "--remove", "--yes")
+    kept = shell("tier", "check", "--store", archive.as_uri(), "--remove", "--yes", "-o", "json")
+    found = shell("tier", "check", "--store", archive.as_uri(), "--unshared", "-o", "json")
+    removed = shell("tier", "check", "--store", archive.as_uri(), "--remove", "--unshared", "--yes")
 
+    assert [row["problem"] for row in kept.rows] == ["unproven"]
+    assert "remove them with --remove --unshared" in kept.err
     assert [(row["problem"], row["size"]) for row in found.rows] == [("orphan", 4)]
     assert "removed 1 objects of 4 B" in removed.err
     assert (orphan.exists(), foreign.exists(), known.exists()) == (False, True, True)
     assert "1 objects do not belong to this cluster and are ignored" in removed.err
     foreign.unlink()
+
+
+def test_check_keeps_what_a_standby_may_have_uploaded_even_if_told_otherwise(shell, archive, monkeypatch):
+    async def with_standby(admin):
+        return replace(await read_ownership(admin), peers=frozenset({"west"}))
+
+    monkeypatch.setattr(check, "read_ownership", with_standby)
+    upload = sorted(archive.rglob("*.log"))[0].with_name("00000000000000000001-5L6g3nShT-eMCtK--X86sw.log")
+    upload.write_bytes(b"the standby's")
+
+    checked = shell("tier", "check", "--store", archive.as_uri(), "--remove", "--unshared", "--yes")
+
+    assert "they may belong to the cluster west" in checked.err
+    upload.unlink()
+
+
+def test_check_removes_an_upload_that_arrived_after_its_deletion_unless_it_was_inherited(shell, node, archive, monkeypatch):
+    async def after_fork(admin):
+        ownership = await read_ownership(admin)
+        return replace(ownership, generation=60_000_000, leader_epochs=dict.fromkeys(ownership.leader_epochs, 60_000_000))
+
+    with closing(node.client()) as client:
+        create_topic(client, "late", {"remote.storage.enable": "true", "internal.segment.bytes": "300"})
+        for _ in range(2):
+            produce(client, "late", 0, batch_of([bytes(150)], timestamp_ms=now_ms()))
+    (upload,) = wait_until(lambda: list(archive.glob("late-*/0/*.log")))
+    wait_until(lambda: shell("tier", "status", "late", "-o", "json").rows[0]["remote_segments"] == 1)
+    assert shell("topic", "truncate", "late:0", "--before", "1", "--yes").code == ExitCode.DONE
+    wait_until(lambda: not upload.exists() and "to be deleted" not in shell("tier", "status", "late").out)
+    upload.write_bytes(b"late")
+
+    with monkeypatch.context() as patched:
+        patched.setattr(check, "read_ownership", after_fork)
+        assert "nothing proves" in shell("tier", "check", "--store", archive.as_uri(), "--remove", "--yes").err
+    assert "removed 1 objects" in shell("tier", "check", "--store", archive.as_uri(), "--remove", "--yes").err
 
 
 def test_check_names_segments_that_the_store_has_lost(shell: Shell, archive: Path) -> None:

@@ -2,13 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from typing import NamedTuple
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, NamedTuple
 
 from odradek.config.topic.settings import ODRADEK_ICEBERG_ENABLE, ODRADEK_ICEBERG_MODE, ODRADEK_ICEBERG_PLACEHOLDER, ODRADEK_ICEBERG_TABLE
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import MetadataImage
+from odradek.metadata.restore_generation import generation_of
 from odradek.metadata.standby_presence import has_standby_state
+
+
+class ClusterHistory(NamedTuple):
+    """The evidence by which a cluster owns a table (`odradek.iceberg.table_owner`). A generation is 0 if there was no such event."""
+
+    cluster_id: str = ""
+    # Of the latest restore, fork or rebuild.
+    restore_generation: int = 0
+    # Like `restore_generation`, but a promotion with `--detach` counts too.
+    copy_generation: int = 0
+    # Like `restore_generation`, but every promotion counts too.
+    generation: int = 0
+    # The primary that this cluster has replaced, unless it was copied since.
+    predecessor_id: str = ""
+    predecessor_generation: int = 0
 
 
 class AssignedTable(NamedTuple):
@@ -18,6 +34,8 @@ class AssignedTable(NamedTuple):
     is_keyed: bool
     placeholder: str
     name: str
+    # The fields of a `ClusterHistory`.
+    history: Sequence[Any] = ()
 
 
 TablesByTopic = Mapping[str, AssignedTable]
@@ -29,6 +47,20 @@ def is_primary(image: MetadataImage) -> bool:
     from odradek.metadata.standby_state import PRIMARY, standby_state
 
     return standby_state(image).role == PRIMARY
+
+
+def cluster_history(image: MetadataImage, cluster_id: str) -> ClusterHistory:
+    restored = generation_of(image)
+    if not has_standby_state(image):
+        return ClusterHistory(cluster_id, restored, restored, restored)
+    from odradek.metadata.standby_state import standby_state
+
+    state = standby_state(image)
+    if state.generation <= restored:
+        return ClusterHistory(cluster_id, restored, restored, restored)
+    if state.is_detaching:
+        return ClusterHistory(cluster_id, restored, state.generation, state.generation)
+    return ClusterHistory(cluster_id, restored, restored, state.generation, state.predecessor_id, state.predecessor_generation)
 
 
 def tables_after(before: TablesByTopic, delta: MetadataDelta, image: MetadataImage, node_id: int) -> TablesByTopic:

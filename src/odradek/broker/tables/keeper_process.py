@@ -25,7 +25,7 @@ from odradek.base.errors import SettingError
 from odradek.base.install_hint import install_command
 from odradek.base.own_program import own_program
 from odradek.broker.background import Background
-from odradek.broker.tables.assignment import TablesByTopic, is_primary, tables_after
+from odradek.broker.tables.assignment import TablesByTopic, cluster_history, is_primary, tables_after
 from odradek.broker.tables.progress import TableProgress
 from odradek.config.broker.own_settings import (
     ICEBERG_CATALOG,
@@ -72,11 +72,13 @@ class KeeperProcess:
         tasks: Background,
         login: Callable[[], dict[str, str]] = dict,
         before_start: Callable[[], Awaitable[None]] | None = None,
+        cluster_id: str = "",
     ) -> None:
         """`login` returns the client security settings for `bootstrap`, if any are needed. The first process waits for `before_start`."""
         self._before_start = before_start
         self._settings = settings
         self._node_id = node_id
+        self._cluster_id = cluster_id
         self._bootstrap = bootstrap
         self._login = login
         self._led: TablesByTopic = {}
@@ -93,7 +95,9 @@ class KeeperProcess:
         if delta.configs.changed or delta.topics.changed_topics or delta.topics.deleted_topics:
             self._led = tables_after(self._led, delta, image, self._node_id)
             # Only a primary writes the tables, which its standby may share.
-            self._wanted = self._led if is_primary(image) else {}
+            written = self._led if is_primary(image) else {}
+            history = cluster_history(image, self._cluster_id)
+            self._wanted = {topic: table._replace(history=history) for topic, table in written.items()}
             if self._wanted or self._task is not None:
                 self._progress.on_assignment(self._wanted, time.monotonic())
             if self._wanted and self._task is None:

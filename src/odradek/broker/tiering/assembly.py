@@ -52,6 +52,7 @@ def tiered_storage(
     tasks: Tasks,
     *,
     node_id: NodeId,
+    cluster_id: str,
     configuration: DynamicConfiguration,
     metadata: MetadataPublisher,
     partitions: PartitionRegistry,
@@ -65,6 +66,7 @@ def tiered_storage(
     """Build the node's tiered storage on `store`. Without `pool`, calls to the store run in a dedicated thread pool."""
     parts = TieringParts(
         node_id=node_id,
+        cluster_id=cluster_id,
         store=store,
         metadata=MetadataTopic(metadata, brokers, clock, tasks),
         pool=pool or ThreadPoolExecutor(THREADS_MAX, thread_name_prefix="odradek-remote"),

@@ -1,6 +1,7 @@
 """Deletes remote segments: the expired ones of a partition, or all of them when the topic is deleted or its tiering is disabled.
 
 Each deletion is recorded before it starts and after it ends (`RemoteLogManager.RLMExpirationTask`), so any broker can resume it.
+The deletion of a segment that the cluster does not own is recorded too, which hides it from readers, but it waits for a claim.
 """
 
 from __future__ import annotations
@@ -9,9 +10,11 @@ import logging
 from collections.abc import Callable
 from typing import final
 
+from odradek.base.identifiers import Uuid
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.tiering.metadata_topic import Identity
 from odradek.broker.tiering.parts import Leadership, TieringParts
+from odradek.broker.tiering.segment_owner import SegmentOwner
 from odradek.broker.tiering.slots import Slots
 from odradek.config.broker.own_settings import REMOTE_TRUST_TIMESTAMPS
 from odradek.config.broker.remote_settings import REMOTE_LOG_MANAGER_EXPIRATION_THREAD_POOL_SIZE
@@ -19,6 +22,7 @@ from odradek.config.topic.log_configuration import NO_LIMIT
 from odradek.storage.log.log import Log
 from odradek.storage.tiered.copying import only_local_sizes
 from odradek.storage.tiered.expiration import Expiry, LogState, expire
+from odradek.storage.tiered.ownership import CLAIM_REMEDY
 from odradek.storage.tiered.reconciliation import find_log_start
 from odradek.storage.tiered.remote_log import RemoteLog
 from odradek.storage.tiered.remote_segment import RemoteSegment, SegmentState
@@ -31,10 +35,12 @@ log = logging.getLogger("odradek.broker.tiering")
 class SegmentExpirer:
     """Deletes segments for all partitions of the node, up to `remote.log.manager.expiration.thread.pool.size` at a time."""
 
-    __slots__ = ("_parts", "_reported_gaps", "_slots")
+    __slots__ = ("_owner", "_parts", "_reported_gaps", "_reported_inherited", "_slots")
 
-    def __init__(self, parts: TieringParts) -> None:
+    def __init__(self, parts: TieringParts, owner: SegmentOwner) -> None:
         self._parts = parts
+        self._owner = owner
+        self._reported_inherited: set[Uuid] = set()
         self._reported_gaps: set[Identity] = set()
         self._slots = Slots(lambda: parts.configuration[REMOTE_LOG_MANAGER_EXPIRATION_THREAD_POOL_SIZE])
 
@@ -55,8 +61,7 @@ class SegmentExpirer:
         for segment, reason in found.segments:
             if not leadership.holds:
                 return
-            await self.delete(segment)
-            log.info("deleted remote segment", extra={"segment": str(segment), "reason": reason.value})
+            await self._delete(segment, reason.value)
 
     def _reconcile_log_start(self, partition: Partition, remote: RemoteLog) -> None:
         """Advance the log start over recorded deletions, and report offsets that are missing without one."""
@@ -88,15 +93,17 @@ class SegmentExpirer:
                 await self._note(segment, SegmentState.DELETE_STARTED)
         for segment in remote.segments():
             if segment.state is SegmentState.DELETE_STARTED:
-                await self.delete(segment)
-                log.info("deleted remote segment", extra={"segment": str(segment), "reason": reason() or Expiry.NOT_DELETED.value})
+                await self._delete(segment, reason() or Expiry.NOT_DELETED.value)
 
-    async def delete(self, segment: RemoteSegment) -> None:
-        """Delete one segment from the store, and record the deletion."""
+    async def _delete(self, segment: RemoteSegment, reason: str) -> None:
+        """Record the deletion of one segment, and remove it from the store if this cluster owns it."""
         parts, topic = self._parts, segment.topic_partition.topic
         async with self._slots.take():
             if segment.state is not SegmentState.DELETE_STARTED:
                 await self._note(segment, SegmentState.DELETE_STARTED)
+            if not await self._owner.owns(segment):
+                self._report_inherited(segment)
+                return
             parts.counts.deletions[topic] += 1
             try:
                 await parts.in_thread(parts.store.delete, segment)
@@ -104,6 +111,15 @@ class SegmentExpirer:
                 parts.counts.failed_deletions[topic] += 1
                 raise
             await self._note(segment, SegmentState.DELETE_FINISHED)
+        log.info("deleted remote segment", extra={"segment": str(segment), "reason": reason})
+
+    def _report_inherited(self, segment: RemoteSegment) -> None:
+        if segment.topic_id not in self._reported_inherited:
+            self._reported_inherited.add(segment.topic_id)
+            log.warning(
+                "remote segments from before a restore or a fork are kept, because the original cluster may need them",
+                extra={"topic": segment.topic_partition.topic, "remedy": CLAIM_REMEDY},
+            )
 
     async def _note(self, segment: RemoteSegment, state: SegmentState) -> None:
         await self._parts.metadata.publish(segment.update_record(state, broker_id=self._parts.node_id, now_ms=self._parts.clock.now_ms()))

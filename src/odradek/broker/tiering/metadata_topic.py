@@ -275,14 +275,14 @@ class MetadataTopic:
                 records = []
             for record in records:
                 if record.offset >= reading.next_offset:
-                    self._replay_one(reading, record)
+                    self._replay_one(reading, record, int(header.partition_leader_epoch))
             reading.next_offset = int(header.next_offset())
 
-    def _replay_one(self, reading: _Reading, record: Record) -> None:
+    def _replay_one(self, reading: _Reading, record: Record, batch_epoch: int) -> None:
         try:
             decoded = decode_remote_record(record.value or b"")
             remote = reading.logs.setdefault(identity_of(decoded), RemoteLog())
-            if remote.replay(decoded):
+            if remote.replay(decoded, batch_epoch):
                 return
             reason = "it is not a valid state transition for its segment"
         except (CorruptRecords, ValueError) as error:

@@ -64,6 +64,7 @@ class TieringParts:
     """The shared dependencies of copying and deletion. `being_copied` has the ids of the segments whose copy is in progress."""
 
     node_id: NodeId
+    cluster_id: str
     store: SegmentStore
     metadata: SegmentMetadata
     pool: Executor

@@ -26,6 +26,7 @@ from odradek.broker.tiering.expirer import SegmentExpirer
 from odradek.broker.tiering.metadata_topic import Identity, MetadataUnavailable
 from odradek.broker.tiering.metadata_topic_creation import MetadataTopicCreation
 from odradek.broker.tiering.parts import Leadership, TieringParts
+from odradek.broker.tiering.segment_owner import SegmentOwner
 from odradek.config.broker.remote_settings import REMOTE_LOG_MANAGER_TASK_INTERVAL_MS
 from odradek.config.topic.log_configuration import LONG_MAX
 from odradek.config.topic.remote_rules import has_remote_storage, is_remote_deletion_requested
@@ -69,6 +70,7 @@ class TieredStorage:
         "_image",
         "_is_closed",
         "_known_ids",
+        "_owner",
         "_partitions",
         "_parts",
         "_report_at_ms",
@@ -82,7 +84,8 @@ class TieredStorage:
         self._creation = creation
         self._tasks = tasks
         self._copier = SegmentCopier(parts)
-        self._expirer = SegmentExpirer(parts)
+        self._owner = SegmentOwner(parts)
+        self._expirer = SegmentExpirer(parts, self._owner)
         self._running: dict[_Work, asyncio.Task[None]] = {}
         self._hurry = asyncio.Event()
         self._image = EMPTY_IMAGE
@@ -110,6 +113,7 @@ class TieredStorage:
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
         """Schedule an early check after leader changes, topic configuration changes and deletions."""
         self._image = image
+        self._owner.image = image
         for name in delta.configs.changed_topics:
             topic = image.topics.by_name.get(name)
             if topic is not None and (self._has_remote_storage(topic.id) or self._deletion_reason(topic.id) is not None):

@@ -33,6 +33,7 @@ from odradek.config.broker.listeners import SecurityProtocol
 from odradek.config.broker.node_settings import NODE_ID
 from odradek.config.broker.precedence import log_directories, metadata_log_directory
 from odradek.config.settings import Settings
+from odradek.config.topic.remote_rules import has_remote_storage
 from odradek.config.topic.settings import ODRADEK_ICEBERG_ENABLE, REMOTE_STORAGE_ENABLE
 from odradek.controller.fork import forked_cluster_id, forked_image
 from odradek.metadata.image import MetadataImage
@@ -83,6 +84,8 @@ def run(options: argparse.Namespace) -> int:
         paths = [install(copy.directory, image, voters) for copy in copies]
         allow_lost_majority(root)
     print(f"{root} now belongs to cluster {cluster_id}")
+    if any(has_remote_storage(image.configs.of_topic(name)) for name in image.topics.by_name):
+        print("Once the copy runs on its own remote store, run `odradek tier check --claim`, so that it deletes expired segments there.")
     if options.keep:
         print(f"Copy {paths[0]} to the other machines, and run there: odradek cluster fork --data DIR --snapshot FILE")
         print("Then start all of them, with their own addresses in --join.")
@@ -144,8 +147,8 @@ def _check_outside_systems(image: MetadataImage, *, has_own_stores: bool) -> Non
     if topics and not has_own_stores:
         raise CommandFailed(
             f"these topics use tiered storage or Iceberg tables: {abbreviated(topics, TOPICS_SHOWN_MAX)}",
-            why="with the same stores, the copy would delete the original's remote segments and write to its tables",
-            help_line="copy those stores, point the copy's settings at them, and add --own-stores",
+            why="with the same stores, the original would delete remote segments that the copy needs, and keep the tables to itself",
+            help_line="give the copy a copy of the remote store and an empty warehouse and catalog, and add --own-stores",
         )
 
 

@@ -73,6 +73,7 @@ def run(options: argparse.Namespace) -> int:
                 copy_owner(directory, path)
     print(f"restored {', '.join(str(one.target) for one in plan)}; leader epochs and schema ids continue at {generation}")
     print("Restore every node of the cluster before you start any of them.")
+    print("If the cluster has tiered topics or Iceberg tables, claim them after the start, as the backup guide describes.")
     return ExitCode.DONE
 
 

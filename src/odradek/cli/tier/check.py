@@ -17,7 +17,7 @@ from odradek.base.errors import SettingError
 from odradek.base.units import bytes_text
 from odradek.broker.tiering.stores.bucket import Bucket, StoredObject
 from odradek.broker.tiering.stores.bucket_store import BucketStore
-from odradek.broker.tiering.stores.object_names import LOG, object_name, owner_of
+from odradek.broker.tiering.stores.object_names import CLAIMS_FOLDER, LOG, object_name, owner_of
 from odradek.broker.tiering.stores.opening import open_store
 from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.cluster_command import Report, add_cluster_arguments, is_wanted, not_wanted, on_cluster
@@ -26,6 +26,7 @@ from odradek.cli.output.table import JSON, Row, lines_of
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.tier.metadata import RemoteLogs, read_remote_logs
 from odradek.cli.tier.orphans import split_orphans
+from odradek.cli.tier.ownership import Ownership, read_ownership
 from odradek.client.admin.admin_client import AdminClient
 from odradek.config.broker.own_settings import OWN_SETTINGS, REMOTE_STORE_URL
 from odradek.config.broker.remote_settings import REMOTE_LOG_STORAGE_SYSTEM_ENABLE
@@ -56,6 +57,7 @@ class Findings(NamedTuple):
     foreign: Sequence[StoredObject]
     # Unknown objects that are not safe to remove.
     unlisted: Sequence[StoredObject] = ()
+    unproven: Sequence[StoredObject] = ()
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -64,6 +66,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     which.add_argument("--store", metavar="URL", help="the store URL, as in odradek.remote.store.url")
     parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a store option, such as rsm.config.endpoint")
     parser.add_argument("--remove", action="store_true", help="remove orphaned objects")
+    parser.add_argument("--unshared", action="store_true", help="no other cluster uses this store, so unproven objects are orphans")
+    parser.add_argument("--claim", action="store_true", help="let the brokers delete the segments from before a restore or a fork")
     parser.add_argument("--yes", action="store_true", help="skip the confirmation")
     add_cluster_arguments(parser)
 
@@ -76,9 +80,17 @@ def run(options: argparse.Namespace) -> int:
             objects = list(store.bucket.objects())
             remote = await read_remote_logs(admin, options.timeout / 1_000)
             found = compare(objects, remote)
-            orphans, unlisted = await split_orphans(admin, remote, found.orphans, options.timeout / 1_000)
-            found = found._replace(missing=still_missing(store.bucket, found.missing), orphans=orphans, unlisted=unlisted)
-            return _report(options, store, found, len(objects)).show()
+            ownership = await read_ownership(admin)
+            unknown = await split_orphans(admin, remote, ownership, found.orphans, options.timeout / 1_000, is_unshared=options.unshared)
+            found = Findings(still_missing(store.bucket, found.missing), unknown.orphans, found.foreign, unknown.unlisted, unknown.unproven)
+            report = _report(options, found, ownership, len(objects))
+            if not options.claim:
+                report.notes += ownership.inherited_notes(remote)
+            elif not _claim(options, store, found, ownership, report):
+                return not_wanted().show()
+            if options.remove and not _remove(options, store, found.orphans, report):
+                return not_wanted().show()
+            return report.show()
         except StoreError as error:
             raise CommandFailed(str(error)) from error
 
@@ -94,6 +106,8 @@ def compare(objects: Sequence[StoredObject], remote: RemoteLogs) -> Findings:
     missing = [Lost(segment, names) for segment in copied if (names := _missing_names(segment, sizes))]
     orphans, foreign = [], []
     for found in objects:
+        if found.name.startswith(CLAIMS_FOLDER):
+            continue
         owner = owner_of(found.name)
         if owner is None or owner.topic_id not in topic_ids:
             foreign.append(found)
@@ -124,7 +138,7 @@ def _missing_names(segment: RemoteSegment, sizes: Mapping[str, int], among: Sequ
     return [name for name in among if name not in sizes or (name == log_name and sizes[name] != segment.size)]
 
 
-def _report(options: argparse.Namespace, store: BucketStore, found: Findings, objects_count: int) -> Report:
+def _report(options: argparse.Namespace, found: Findings, ownership: Ownership, objects_count: int) -> Report:
     rows: list[Row] = [
         # The metadata does not record index sizes.
         {"problem": "missing", "object": name, "size": lost.segment.size if name.endswith(f".{LOG}") else None}
@@ -133,25 +147,64 @@ def _report(options: argparse.Namespace, store: BucketStore, found: Findings, ob
     ]
     rows += [{"problem": "orphan", "object": orphan.name, "size": orphan.size} for orphan in found.orphans]
     rows += [{"problem": "unlisted", "object": one.name, "size": one.size} for one in found.unlisted]
+    rows += [{"problem": "unproven", "object": stored.name, "size": stored.size} for stored in found.unproven]
     report = Report(lines_of(options.output, _COLUMNS, rows) if rows or options.output == JSON else [])
     if not rows:
         report.notes.append(f"the store matches the remote log metadata: {objects_count} objects")
     if found.foreign:
         report.notes.append(f"{len(found.foreign)} objects do not belong to this cluster and are ignored, such as {found.foreign[0].name}")
+    if found.unproven:
+        report.notes.append(_unproven_note(len(found.unproven), ownership))
     if found.missing:
         what = f"the store lacks {len(found.missing)} segments that the remote log metadata lists: their records cannot be read"
         report.failures.append(CommandFailed(what, code=ExitCode.REFUSED))
     if found.unlisted:
         what = f"{len(found.unlisted)} objects may be the only copy of their records and are kept: the remote log metadata is incomplete"
-        advice = "restore __remote_log_metadata, or discard the records with DeleteRecords; remove the objects of a deleted topic by hand"
+        advice = (
+            "restore __remote_log_metadata, or discard the records with DeleteRecords; "
+            "if no other cluster uses this store, remove the objects of a deleted topic by hand"
+        )
         report.failures.append(CommandFailed(what, help_line=advice, code=ExitCode.REFUSED))
-    if found.orphans and options.remove:
-        size = bytes_text(sum(orphan.size for orphan in found.orphans))
-        if not is_wanted(options, f"remove {len(found.orphans)} objects of {size}?"):
-            return not_wanted()
-        store.bucket.delete([orphan.name for orphan in found.orphans])
-        report.notes.append(f"removed {len(found.orphans)} objects of {size}")
     return report
+
+
+def _unproven_note(count: int, ownership: Ownership) -> str:
+    what = f"{count} objects are kept, because nothing proves that this cluster uploaded them"
+    if ownership.peers:
+        return (
+            f"{what}: they may belong to the cluster {', '.join(sorted(ownership.peers))}. If no other cluster uses this store, "
+            "--remove --unshared removes them once the log start offset of their partition has passed them all"
+        )
+    return f"{what}: if no standby, fork or restored copy uses this store, remove them with --remove --unshared"
+
+
+def _claim(options: argparse.Namespace, store: BucketStore, found: Findings, ownership: Ownership, report: Report) -> bool:
+    """Return False if the user declines."""
+    if not ownership.generation:
+        report.notes.append("there is nothing to claim: this cluster was never restored or forked")
+        return True
+    question = "The original cluster loses records if it still uses this store."
+    if unknown_count := len(found.unproven) + len(found.unlisted):
+        question += f" The store has {unknown_count} objects of the same topics that this cluster does not list."
+    if not is_wanted(options, f"{question} Claim the segments from before the restore or the fork?"):
+        return False
+    store.write_claim(ownership.cluster_id, ownership.generation)
+    report.notes.append(
+        f"cluster {ownership.cluster_id} has claimed its inherited segments in this store, and deletes them when they expire"
+    )
+    return True
+
+
+def _remove(options: argparse.Namespace, store: BucketStore, orphans: Sequence[StoredObject], report: Report) -> bool:
+    """Return False if the user declines."""
+    if not orphans:
+        return True
+    size = bytes_text(sum(orphan.size for orphan in orphans))
+    if not is_wanted(options, f"remove {len(orphans)} objects of {size}?"):
+        return False
+    store.bucket.delete([orphan.name for orphan in orphans])
+    report.notes.append(f"removed {len(orphans)} objects of {size}")
+    return True
 
 
 def _store(options: argparse.Namespace) -> BucketStore:

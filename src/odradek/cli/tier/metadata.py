@@ -21,10 +21,10 @@ from odradek.storage.tiered.remote_segment import RemoteSegment, SegmentState
 
 @dataclass(slots=True)
 class RemoteLogs:
-    """The remote log of each partition that ever had one, by topic id and index, and the ids of the segments whose deletion is recorded."""
+    """The remote log of each partition that ever had one, by topic id and index, and the segments whose deletion has finished, by id."""
 
     logs: dict[tuple[Uuid, int], RemoteLog] = field(default_factory=dict)
-    deleted_ids: set[Uuid] = field(default_factory=set)
+    deleted: dict[Uuid, RemoteSegment] = field(default_factory=dict)
 
     def segments(self) -> dict[Uuid, RemoteSegment]:
         """Return all segments whose deletion has not finished."""
@@ -66,16 +66,19 @@ async def read_remote_logs(admin: AdminClient, timeout_s: float) -> RemoteLogs:
         for position, header in iterate_batches(data):
             for record in () if header.is_control() else decode_records(data, position):
                 if record.offset >= piece.wanted.first:
-                    _replay(found, record.value or b"")
+                    _replay(found, record.value or b"", int(header.partition_leader_epoch))
     return found
 
 
-def _replay(found: RemoteLogs, value: bytes) -> None:
+def _replay(found: RemoteLogs, value: bytes, batch_epoch: int) -> None:
     try:
         decoded = decode_remote_record(value)
-        found.logs.setdefault(identity_of(decoded), RemoteLog()).replay(decoded)
+        log = found.logs.setdefault(identity_of(decoded), RemoteLog())
         if isinstance(decoded, RemoteLogSegmentMetadataUpdateRecord) and decoded.remote_log_segment_state == SegmentState.DELETE_FINISHED:
-            found.deleted_ids.add(decoded.remote_log_segment_id.id)
+            segment = log.segment(decoded.remote_log_segment_id.id)
+            if segment is not None:
+                found.deleted[segment.segment_id] = segment
+        log.replay(decoded, batch_epoch)
     except (CorruptRecords, ValueError):
         # The record is from a later release or another writer. Brokers skip it too.
         return

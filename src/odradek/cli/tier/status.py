@@ -13,6 +13,7 @@ from odradek.cli.common.cluster_command import Report, add_cluster_arguments, ad
 from odradek.cli.common.durations import local_text
 from odradek.cli.output.table import JSON, Row
 from odradek.cli.tier.metadata import read_remote_logs
+from odradek.cli.tier.ownership import read_ownership
 from odradek.cli.tier.readability import unreadable_starts
 from odradek.cli.topic.arguments import unreadable_settings
 from odradek.client.admin.admin_client import AdminClient
@@ -62,6 +63,8 @@ async def _report(admin: AdminClient, options: argparse.Namespace) -> Report:
     ]
     report = listing(options.output, _COLUMNS, rows, none="no topic has remote storage", dispensable=("local_from",))
     report.notes += unreadable_settings(described.refused)
+    if any(segment.state is SegmentState.DELETE_STARTED for segment in remote.segments().values()):
+        report.notes += (await read_ownership(admin)).inherited_notes(remote)
     report.failures += await unreadable_starts(admin, local, timeout_s)
     return report
 

@@ -40,6 +40,10 @@ class RemoteLog:
         """Whether the segment is known, in any state before its deletion is finished."""
         return segment_id in self._segments
 
+    def segment(self, segment_id: Uuid) -> RemoteSegment | None:
+        """The segment, in any state before its deletion is finished."""
+        return self._segments.get(segment_id)
+
     def segment_at(self, leader_epoch: int, offset: int) -> RemoteSegment | None:
         """The segment that can be read and holds `offset` as it was written in `leader_epoch`."""
         epoch = self._epochs.get(leader_epoch)
@@ -87,8 +91,8 @@ class RemoteLog:
         """Bytes of the batches whose copy is complete."""
         return sum(segment.size for segment in self._readable())
 
-    def replay(self, record: RemoteLogRecord) -> bool:
-        """Apply a record of `__remote_log_metadata`. Returns False if its state transition is invalid.
+    def replay(self, record: RemoteLogRecord, batch_epoch: int = 0) -> bool:
+        """Apply a record of `__remote_log_metadata`, given its batch's leader epoch. Returns False if its state transition is invalid.
 
         Raises:
             ValueError: the record has an unknown state.
@@ -97,7 +101,7 @@ class RemoteLog:
             # Kafka defines it and writes none: the segments of a deleted partition are deleted one by one.
             return True
         if isinstance(record, RemoteLogSegmentMetadataRecord):
-            segment = segment_of(record)
+            segment = segment_of(record, batch_epoch)
             known = self._segments.get(segment.segment_id)
             if segment.state is not SegmentState.COPY_STARTED:
                 return False

@@ -7,7 +7,7 @@ objects of two attempts cannot be confused. `end_offset` is inclusive, as in Kaf
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import IntEnum
 from typing import Final
 
@@ -71,6 +71,8 @@ class RemoteSegment:
     is_transaction_index_empty: bool = False
     custom_metadata: bytes | None = None
     state: SegmentState = SegmentState.COPY_STARTED
+    # The leader epoch of the metadata topic's batch that introduced the segment. It identifies the uploader (`ownership`).
+    recorded_epoch: int = field(default=0, compare=False)
 
     def __str__(self) -> str:
         return f"{uuid_to_text(self.segment_id)} ({self.topic_partition}, offsets {self.start_offset} to {self.end_offset})"
@@ -127,7 +129,7 @@ class RemoteSegment:
         )
 
 
-def segment_of(record: RemoteLogSegmentMetadataRecord) -> RemoteSegment:
+def segment_of(record: RemoteLogSegmentMetadataRecord, recorded_epoch: int = 0) -> RemoteSegment:
     """The segment that `record` introduces.
 
     Raises:
@@ -149,4 +151,5 @@ def segment_of(record: RemoteLogSegmentMetadataRecord) -> RemoteSegment:
         is_transaction_index_empty=record.txn_index_empty,
         custom_metadata=record.custom_metadata,
         state=SegmentState(record.remote_log_segment_state),
+        recorded_epoch=recorded_epoch,
     )

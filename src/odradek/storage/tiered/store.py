@@ -72,6 +72,10 @@ class SegmentStore(Protocol):
         """Remove all objects of the segment. Missing objects are not an error."""
         ...
 
+    def read_claim(self, cluster_id: str) -> int | None:
+        """The generation at which the cluster has claimed its inherited segments in this store, if it has (`ownership`)."""
+        ...
+
 
 class StoreError(OdradekError):
     """A request to a remote store failed."""

@@ -13,7 +13,7 @@ from typing import Final, final
 
 from odradek.base.backoff import Backoff
 from odradek.broker.tiering.stores.bucket import Bucket
-from odradek.broker.tiering.stores.object_names import LOG, SUFFIXES, object_name
+from odradek.broker.tiering.stores.object_names import LOG, SUFFIXES, claim_name, object_name
 from odradek.storage.tiered.remote_segment import RemoteSegment
 from odradek.storage.tiered.store import IndexType, NotInStore, ReadableFile, SegmentFiles, StoreUnavailable
 
@@ -22,6 +22,7 @@ CHUNK_BYTES: Final = 8 << 20
 # A store may take a short time to show a new object.
 LOOKS_MAX: Final = 4
 PAUSE_S: Final = 0.5
+CLAIM_BYTES_MAX: Final = 20
 
 
 @final
@@ -56,6 +57,21 @@ class BucketStore:
 
     def delete(self, segment: RemoteSegment) -> None:
         self.bucket.delete([object_name(segment, suffix) for suffix in SUFFIXES])
+
+    def read_claim(self, cluster_id: str) -> int | None:
+        """A damaged claim counts as none."""
+        name = claim_name(cluster_id)
+        try:
+            size = self.bucket.size(name)
+            text = bytes(self.bucket.read(name, 0, size)).strip() if 0 < size <= CLAIM_BYTES_MAX else b""
+        except NotInStore:
+            return None
+        return int(text) if text.isdigit() else None
+
+    def write_claim(self, cluster_id: str, generation: int) -> None:
+        """Replaces the claim of any other copy with the same cluster id."""
+        text = f"{generation}\n".encode()
+        self.bucket.put(claim_name(cluster_id), iter((text,)), len(text))
 
     def _verify(self, name: str, size: int) -> None:
         for look in range(LOOKS_MAX):

@@ -18,6 +18,7 @@ SUFFIXES: Final = (LOG, *(index.value for index in IndexType))
 # The topic name is only for readability. Together with the topic id, it must fit into a directory name.
 TOPIC_LENGTH_MAX: Final = 200
 UUID_LENGTH: Final = 22
+CLAIMS_FOLDER: Final = "odradek-claims/"
 
 
 def object_name(segment: RemoteSegment, suffix: str) -> str:
@@ -27,12 +28,18 @@ def object_name(segment: RemoteSegment, suffix: str) -> str:
     return f"{folder}/{offset_name(segment.start_offset)}-{uuid_to_text(segment.segment_id)}.{suffix}"
 
 
+def claim_name(cluster_id: str) -> str:
+    """The object with which a restored or forked cluster claims its inherited segments."""
+    return CLAIMS_FOLDER + cluster_id
+
+
 class Owner(NamedTuple):
     """The partition and segment that an object belongs to."""
 
     topic_id: Uuid
     partition: int
     segment_id: Uuid
+    start_offset: int
 
 
 def owner_of(name: str) -> Owner | None:
@@ -48,6 +55,7 @@ def owner_of(name: str) -> Owner | None:
     ):
         return None
     try:
-        return Owner(uuid_from_text(topic[-UUID_LENGTH:]), int(partition), uuid_from_text(stem[OFFSET_DIGITS + 1 :]))
+        topic_id, segment_id = uuid_from_text(topic[-UUID_LENGTH:]), uuid_from_text(stem[OFFSET_DIGITS + 1 :])
+        return Owner(topic_id, int(partition), segment_id, int(stem[:OFFSET_DIGITS]))
     except ValueError:
         return None

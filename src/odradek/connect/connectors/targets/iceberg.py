@@ -32,7 +32,7 @@ from odradek.connect.plugin.row_target import Rejection, RowTarget, StoredCopy
 from odradek.tables.catalog import CATALOG_FILE, LOCAL_SCHEME, catalog_properties
 from odradek.tables.catalog_timeouts import set_catalog_timeouts
 from odradek.tables.iceberg_table import KEYED_TOPIC_ID_PROPERTY, TABLE_PROPERTIES, TOPIC_ID_PROPERTY, ensure_namespace, open_catalog
-from odradek.tables.table_location import ensure_own_location
+from odradek.tables.table_location import CopiedWarehouse, check_own_warehouse, ensure_own_location
 
 log = logging.getLogger("odradek.connect")
 
@@ -156,9 +156,13 @@ class IcebergTarget(RowTarget):
             self._opened = None
             return None
         try:
-            return self._catalog().load_table(self._identifier(name))
+            table = self._catalog().load_table(self._identifier(name))
+            check_own_warehouse(table)
         except (exceptions.NoSuchTableError, exceptions.NoSuchNamespaceError):
             return None
+        except CopiedWarehouse as error:
+            raise ConnectError(str(error)) from error
+        return table
 
     def _inspect(self, name: TableName) -> StoredCopy | None:
         if (table := self._load(name)) is None:
