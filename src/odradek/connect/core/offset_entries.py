@@ -1,7 +1,7 @@
 """Entries of the offset topic that are not positions: a task's own state, and the requests that a worker stores for a task.
 
-For example, `odradek connect repair` stores a `TableRequest`. The task that has the tables finds it on whichever worker it runs, and stores
-its progress under `partition_of("table", NAME)`. CDC sources and the sinks that keep copies both work in this way.
+For example, a repair starts as a stored `TableRequest`. The task that has the tables finds it on whichever worker it runs,
+and stores its progress under `partition_of("table", NAME)`. CDC sources and the sinks that keep copies both work in this way.
 """
 
 from __future__ import annotations
