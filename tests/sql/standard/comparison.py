@@ -43,7 +43,7 @@ from odradek.sql.language.types.sql_types import DOUBLE, INTEGER, STRING, ArrayT
 from tests.sql.engines.views.circuits import RunningView
 from tests.sql.standard.float_rounding import FLOAT_AGGREGATE, differ_by_rounding
 from tests.sql.standard.generator import COLUMNS, Generator, quoted
-from tests.support.database_server import DatabaseServer
+from tests.support.shared_postgres import shared_postgres
 
 ZONES = ("UTC", "Europe/Berlin", "America/St_Johns")
 ROW_COUNT, BATCH_SIZE = 12, 50
@@ -58,7 +58,7 @@ _TYPE_NAMES = {"int2": "integer", "int4": "integer", "int8": "bigint", "float8":
 @contextmanager
 def postgres():
     """Yield a connection to a database that sorts as C does, and that knows the case of all letters."""
-    with DatabaseServer("postgresql") as server:
+    with shared_postgres() as server:
         address = {"host": "127.0.0.1", "port": server.port, "user": server.user, "autocommit": True, "prepare_threshold": None}
         with psycopg.connect(dbname="postgres", **address) as connection:
             connection.execute("CREATE DATABASE oracle TEMPLATE template0 LC_CTYPE 'C.UTF-8'")

@@ -4,7 +4,8 @@ import psycopg
 import pytest
 
 from odradek.testing import Kafka
-from tests.support.database_server import DatabaseServer, missing_reason
+from tests.support.database_server import missing_reason
+from tests.support.shared_postgres import shared_postgres
 from tests.support.sql_server import BROKER_SETTINGS, FAST, ServerProcess
 
 SAMPLES = r"""
@@ -50,7 +51,7 @@ def ours(server):
 def postgres():
     if reason := missing_reason("postgresql"):
         pytest.skip(reason)
-    with DatabaseServer("postgresql") as running:
+    with shared_postgres() as running:
         uri = f"postgresql://{running.user}@127.0.0.1:{running.port}/postgres"
         with psycopg.connect(uri) as connection:
             connection.execute("ALTER DATABASE postgres SET timezone = 'UTC'")
