@@ -41,6 +41,7 @@ OTHERS: Final = (
     "odradek.broker.share_state.persister",
     "odradek.broker.share_state.write_path",
     "odradek.broker.standby.service",
+    "odradek.controller.standby_marks",
     "odradek.broker.transactions.effects",
     "odradek.broker.transactions.markers",
     "odradek.config.client_metrics.table",

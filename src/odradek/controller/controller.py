@@ -215,6 +215,12 @@ class Controller:
             from odradek.controller.read_only import require_writable
 
             require_writable(self._image, request)
+            if request.NAME in ("AlterConfigsRequest", "IncrementalAlterConfigsRequest", "AlterUserScramCredentialsRequest"):
+                from odradek.controller.standby_marks import mark_records
+
+                decision = decide(request, situation)
+                records = [*decision.records, *mark_records(self._image, decision.records)]
+                return Decision(records=records, response=decision.response, is_atomic=decision.is_atomic)
         return decide(request, situation)
 
     def activate(self, bootstrap: Sequence[MetadataRecord], now_ms: int, *, is_starting: bool = True) -> list[MetadataRecord]:

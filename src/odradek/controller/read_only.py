@@ -9,7 +9,7 @@ from odradek.base.errors import RequestRefused
 from odradek.config.resource_type import CLUSTER_DEFAULT, ResourceType
 from odradek.config.topic.followed_defaults import FOLLOWED_DEFAULTS, LOCAL_TOPIC_SETTINGS
 from odradek.metadata.image import MetadataImage
-from odradek.metadata.standby_state import LOCAL_USER, is_local_topic, standby_values, write_rejection
+from odradek.metadata.standby_state import LOCAL_USER, SEPARATE_USER, is_local_topic, standby_values, write_rejection
 from odradek.protocol import api_keys
 from odradek.protocol.message import Message
 
@@ -48,7 +48,8 @@ def _changes_copied_metadata(image: MetadataImage, request: Message) -> bool:
     if request.API_KEY == api_keys.ALTER_USER_SCRAM_CREDENTIALS:
         changes = cast("AlterUserScramCredentialsRequest", request)
         users = [change.name for change in changes.deletions] + [change.name for change in changes.upsertions]
-        return any(f"{LOCAL_USER}{user}" not in standby_values(image) for user in users)
+        values = standby_values(image)
+        return any(f"{LOCAL_USER}{user}" not in values and f"{SEPARATE_USER}{user}" not in values for user in users)
     if request.API_KEY in (api_keys.ALTER_CONFIGS, api_keys.INCREMENTAL_ALTER_CONFIGS):
         return _changes_copied_configs(cast("IncrementalAlterConfigsRequest", request))
     return request.API_KEY in _ALWAYS_COPIED

@@ -6,7 +6,7 @@ commands to its primary are idempotent, and a late one changes nothing.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from hashlib import sha256
 from typing import Final
@@ -20,14 +20,24 @@ from odradek.metadata import standby_state as stored
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.record_codec import MetadataRecord
 from odradek.metadata.restore_generation import generation_of
-from odradek.metadata.standby_offsets import Lease, lease_offset_records, lease_removal_records, leases_of, point_text_records
+from odradek.metadata.standby_offsets import (
+    Lease,
+    later_point,
+    later_point_removal_records,
+    lease_offset_records,
+    lease_removal_records,
+    leases_of,
+    point_text_records,
+)
 from odradek.metadata.standby_state import (
     NO_STATE,
+    OtherPrimary,
     StandbyState,
     history_generation,
     is_local_topic,
     is_restored_standby,
     standby_state,
+    standby_values,
     value_record,
 )
 from odradek.protocol import standby
@@ -73,6 +83,7 @@ class StandbyCommands:
             standby.RENEW: self._renew,
             standby.STOP: self._stop,
             standby.RESUME: self._resume,
+            standby.ANNOUNCE: self._announce,
             # Its commit proves that this controller was still active when the command arrived.
             standby.SYNC: lambda _: [NoOpRecord()],
         }
@@ -88,7 +99,7 @@ class StandbyCommands:
         state = self._state
         digest = sha256(link.to_text().encode()).hexdigest()
         if self._is_new:
-            return self._start_following(link, StandbyState(configured_link=digest), {}, ())
+            return self._start_following(link, StandbyState(configured_link=digest), {})
         if state.role == stored.STANDBY and digest != state.configured_link:
             return [value_record(stored.LINK, link.to_text()), replace(state, configured_link=digest).record()]
         return []
@@ -108,7 +119,7 @@ class StandbyCommands:
     # An operator's commands
 
     def _follow(self, command: Json) -> list[MetadataRecord]:
-        """The broker has added the primary's answer to FORK, and its own super users."""
+        """The broker has added the primary's answer to FORK."""
         link = StandbyLink.from_command(command)
         primary, state = command["primary"], self._state
         primary_history = (_cluster_id(primary), int(primary["generation"]))
@@ -124,7 +135,9 @@ class StandbyCommands:
         if state.request:
             raise _rejected("A promotion of this cluster was requested. Cancel it first.")
         is_forked = own_history == (primary["predecessor_id"], primary["predecessor_generation"])
-        if self._has_topics and not is_same_history and not is_forked:
+        is_predecessor = not is_standby and primary["predecessor_id"] == self.cluster_id and state.generation < primary_history[1]
+        is_restored_after_fork = is_predecessor and generation_of(self.image) > primary["predecessor_generation"]
+        if self._has_topics and not is_same_history and not is_forked and not is_restored_after_fork:
             raise _rejected(
                 f"Cluster {primary['cluster_id']} was not promoted from the history that this cluster has, so nothing was changed. "
                 "Check its address, or start a new standby with empty log directories."
@@ -134,26 +147,27 @@ class StandbyCommands:
             peer_id=primary_history[0],
             peer_generation=primary_history[1],
             is_rejoining=self._has_topics,
-            is_saving=self._has_topics and is_forked,
+            is_saving=self._has_topics and (is_forked or is_restored_after_fork),
+            is_restored_after_fork=is_restored_after_fork,
             # Only a former primary has a lease that started where its log diverges.
             must_clear=is_standby,
         )
-        return self._start_following(link, following, primary["point"] if following.is_saving else {}, command["administrators"])
+        # A backup from before an earlier failover can differ anywhere. Without a fork, all its records are saved.
+        has_common_records = is_forked or state.generation == primary["predecessor_generation"]
+        return self._start_following(link, following, primary["point"] if following.is_saving and has_common_records else {})
 
-    def _start_following(
-        self, link: StandbyLink, wanted: StandbyState, fork: Mapping[str, str], administrators: Collection[str]
-    ) -> list[MetadataRecord]:
-        """The users and ACLs of a new cluster stay its own. A cluster that rejoins keeps the credentials of its `administrators`."""
+    def _start_following(self, link: StandbyLink, wanted: StandbyState, fork: Mapping[str, str]) -> list[MetadataRecord]:
+        """The users and ACLs of a new cluster stay its own."""
         image = self.image
         records: list[MetadataRecord] = [value_record(stored.LINK, link.to_text())]
-        records += stored.removal_records(image, (stored.POINT_MS, stored.LAG_RECORDS))
+        records += stored.removal_records(image, (stored.POINT_MS, stored.LAG_RECORDS, stored.UNSAVED))
+        records += stored.removal_records(image, (stored.PREDECESSOR_LINK, stored.OTHER_PRIMARY, stored.DISMISSED_STANDBY))
+        records += later_point_removal_records(image)
         records += point_text_records(image, fork)
-        users = sorted({key.user for key in image.scram.credentials})
         if self._is_new:
+            users = sorted({key.user for key in image.scram.credentials})
+            records += [value_record(f"{stored.LOCAL_USER}{user}", stored.CONFIRMED) for user in users]
             records += [value_record(f"{stored.LOCAL_ACL}{acl_id.hex()}", "") for acl_id in image.acls.entries]
-        else:
-            users = [user for user in users if f"User:{user}" in administrators and wanted.role != stored.STANDBY]
-        records += [value_record(f"{stored.LOCAL_USER}{user}", "") for user in users]
         state = StandbyState(
             role=stored.STANDBY,
             peer_id=wanted.peer_id,
@@ -163,6 +177,7 @@ class StandbyCommands:
             is_rejoining=wanted.is_rejoining,
             is_saving=wanted.is_saving,
             must_clear=wanted.must_clear,
+            is_restored_after_fork=wanted.is_restored_after_fork,
             switch_number=wanted.switch_number,
             generation=wanted.generation,
             loss_generation=wanted.loss_generation,
@@ -177,14 +192,26 @@ class StandbyCommands:
         if state.role == stored.STOPPED:
             if not is_forced:
                 raise _rejected(f"This cluster was stopped for its standby {state.peer_id}, which may be accepting writes.")
-            return self._resumed(state.peer_id, state.switch_number)
+            return [_dismissal_record(state.peer_id), *self._resumed(state.peer_id, state.switch_number)]
         if state.role != stored.STANDBY:
             return []
         if is_forced:
             if not state.has_point and not allows_inconsistent:
                 raise _rejected("This standby has no consistent point yet, so a promotion could split transactions.")
-            is_detaching = is_detaching or is_restored
-            return [replace(state, request=stored.FORCED, is_detaching=is_detaching, allows_inconsistent=allows_inconsistent).record()]
+            uses_later_point = bool(command.get("later_point"))
+            if uses_later_point and later_point(self.image) is None:
+                raise _rejected("This standby has no later point than its consistent point.")
+            forced = replace(
+                state,
+                request=stored.FORCED,
+                # The primary of a halted standby has continued without it, and is probably healthy.
+                is_detaching=is_detaching or is_restored or state.is_halted,
+                allows_inconsistent=allows_inconsistent,
+                uses_later_point=uses_later_point,
+                discards_unsaved=bool(command.get("discard_unsaved")),
+                saving_number=state.saving_number if uses_later_point == state.uses_later_point else 0,
+            )
+            return [forced.record()]
         if is_restored:
             raise _rejected("This cluster was restored from a standby's backup, so only a forced promotion is possible.")
         if state.is_halted:
@@ -206,14 +233,28 @@ class StandbyCommands:
             return []
         # A forced request may have replaced a planned one, which has stopped the primary.
         may_have_stopped = state.switch_number > 0 and not is_restored_standby(self.image)
-        cancelled = replace(state, request=stored.CANCEL if may_have_stopped else "", is_detaching=False, allows_inconsistent=False)
+        cancelled = replace(
+            state,
+            request=stored.CANCEL if may_have_stopped else "",
+            is_detaching=False,
+            allows_inconsistent=False,
+            uses_later_point=False,
+            discards_unsaved=False,
+            saving_number=0,
+            unsaved_count=0,
+        )
         return [cancelled.record()]
 
     def _remove(self, command: Json) -> list[MetadataRecord]:
         if self._state.role != stored.PRIMARY:
             raise _rejected("Only a primary can remove a standby.")
         standby_id = _cluster_id(command)
-        return [*lease_removal_records(self.image, standby_id)] if standby_id in leases_of(self.image) else []
+        records: list[MetadataRecord] = []
+        if standby_id in leases_of(self.image):
+            records += [*lease_removal_records(self.image, standby_id), _dismissal_record(standby_id)]
+        if standby_id == self._state.predecessor_id:
+            records += stored.removal_records(self.image, (stored.LINK, stored.PREDECESSOR_LINK, stored.OTHER_PRIMARY))
+        return records
 
     # A standby's commands
 
@@ -232,7 +273,11 @@ class StandbyCommands:
         if lease is None or lease.id != command["lease"]:
             return []
         ends = {Uuid(bytes.fromhex(topic)): [int(end) for end in offsets] for topic, offsets in command["ends"].items()}
-        return [lease._replace(renewed_ms=self.now_ms).record(standby_id), *lease_offset_records(self.image, standby_id, ends)]
+        records: list[MetadataRecord] = [lease._replace(renewed_ms=self.now_ms).record(standby_id)]
+        if self._is_dismissed(standby_id):
+            # That cluster is still a standby, so a later promotion is a new decision of the operator.
+            records.append(value_record(f"{stored.DISMISSED_STANDBY}{standby_id}", None))
+        return [*records, *lease_offset_records(self.image, standby_id, ends)]
 
     def _stop(self, command: Json) -> list[MetadataRecord]:
         """Stop the writes for a planned switch, or, if the command has a generation, because the standby was promoted."""
@@ -241,14 +286,27 @@ class StandbyCommands:
         stopped = replace(state, role=stored.STOPPED, peer_id=standby_id, peer_generation=generation, switch_number=switch_number)
         if generation:
             # This cluster may have rejoined, and been promoted again, since the command was sent.
-            is_superseded = state.role in (stored.PRIMARY, stored.STOPPED) and generation > history_generation(self.image)
-            return [stopped.record()] if is_superseded else []
+            if state.role not in (stored.PRIMARY, stored.STOPPED) or generation <= state.generation:
+                return []
+            # An expired lease is no reason to decline: this cluster may have been down or cut off since the promotion.
+            if state.role == stored.PRIMARY and self._is_dismissed(standby_id):
+                raise _rejected(f"Cluster {standby_id} is no longer a standby of this primary, so it cannot stop it.")
+            return [stopped.record()]
         lease = leases_of(self.image).get(standby_id)
         if lease is None or switch_number <= lease.cancelled_switch:
             raise _rejected("The primary has resumed its writes since this switch began. Cancel the switch, and start it again.")
         if state.role != stored.PRIMARY and (state.role, state.peer_id, state.peer_generation) != (stored.STOPPED, standby_id, 0):
             raise _rejected(f"Cluster {state.peer_id} has already taken over from the primary.")
         return [] if stopped == state else [stopped.record()]
+
+    def _announce(self, command: Json) -> list[MetadataRecord]:
+        """Store that a promoted standby accepts writes, as this cluster does."""
+        successor_id = self._sender(command, may_be_standby=True)
+        if self._state.role != stored.PRIMARY:
+            raise _rejected("This cluster does not accept writes.")
+        if self._state.generation >= int(command["generation"]):
+            raise _rejected("This cluster was promoted later, and announces itself.")
+        return [OtherPrimary(successor_id, self.now_ms, is_successor=True).record()]
 
     def _resume(self, command: Json) -> list[MetadataRecord]:
         standby_id, state = self._sender(command, may_be_standby=True), self._state
@@ -268,6 +326,9 @@ class StandbyCommands:
             return []
         return [lease._replace(cancelled_switch=switch_number).record(standby_id)]
 
+    def _is_dismissed(self, standby_id: str) -> bool:
+        return f"{stored.DISMISSED_STANDBY}{standby_id}" in standby_values(self.image)
+
     def _sender(self, command: Json, *, may_be_standby: bool = False) -> str:
         """The cluster id of the standby. The command names its primary too, because an address can lead to another cluster."""
         if command["primary_id"] != self.cluster_id:
@@ -282,6 +343,10 @@ def _cluster_id(command: Json) -> str:
     if not isinstance(cluster_id, str) or not 0 < len(cluster_id) <= CLUSTER_ID_LENGTH_MAX:
         raise ValueError("cluster_id")
     return cluster_id
+
+
+def _dismissal_record(standby_id: str) -> MetadataRecord:
+    return value_record(f"{stored.DISMISSED_STANDBY}{standby_id}", "")
 
 
 def _rejected(message: str) -> RequestRefused:

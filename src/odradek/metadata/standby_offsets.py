@@ -14,11 +14,12 @@ from zlib import crc32
 from odradek.base.identifiers import Uuid
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.partition_registration import PartitionRegistration
-from odradek.metadata.standby_state import standby_state, standby_values, value_record
+from odradek.metadata.standby_state import LATER_POINT, POINT_MS, removal_records, standby_state, standby_values, value_record
 from odradek.protocol.internal_records.metadata import ConfigRecord
 
 POINT_BROKER: Final = -3
 LEASE_BROKER: Final = -4
+LATER_POINT_BROKER: Final = -5
 # With offsets of 19 digits, a value has at most 15 kB.
 PARTITIONS_PER_KEY: Final = 200
 VALUE_LENGTH_MAX: Final = 16_000
@@ -61,17 +62,48 @@ class Lease(NamedTuple):
         return value_record(f"{LEASE}{cluster_id}", json.dumps(self._asdict()))
 
 
-def point_of(image: MetadataImage, topic_id: Uuid, index: int) -> PartitionPoint | None:
+class LaterPoint(NamedTuple):
+    """A point that may lack records of some partitions (`standby/later_point.py`). `incomplete` names the first of them."""
+
+    point_ms: int
+    incomplete: tuple[str, ...]
+    incomplete_count: int
+
+    def record(self) -> ConfigRecord:
+        return value_record(LATER_POINT, json.dumps(self))
+
+
+def later_point(image: MetadataImage) -> LaterPoint | None:
+    """A standby's later point, or the one to which a promoted cluster has returned."""
+    values = standby_values(image)
+    if LATER_POINT not in values or not standby_state(image).has_point:
+        return None
+    point_ms, incomplete, incomplete_count = json.loads(values[LATER_POINT])
+    return LaterPoint(point_ms, tuple(incomplete), incomplete_count) if point_ms >= int(values[POINT_MS]) else None
+
+
+def later_point_removal_records(image: MetadataImage) -> list[ConfigRecord]:
+    if LATER_POINT not in standby_values(image):
+        return []
+    return [value_record(LATER_POINT, None), *removal_records(image, ("",), LATER_POINT_BROKER)]
+
+
+def chosen_point_broker(image: MetadataImage) -> int:
+    """Where the offsets are stored to which a requested promotion returns."""
+    return LATER_POINT_BROKER if standby_state(image).uses_later_point else POINT_BROKER
+
+
+def point_of(image: MetadataImage, topic_id: Uuid, index: int, broker: int = POINT_BROKER) -> PartitionPoint | None:
     """None for a partition that is newer than the point."""
-    row = _row(image.configs.of_broker(POINT_BROKER), topic_id.hex(), index)
+    row = _row(image.configs.of_broker(broker), topic_id.hex(), index)
     return None if row is None else PartitionPoint(*row)
 
 
-def stored_point(image: MetadataImage) -> dict[Uuid, list[PartitionPoint]]:
+def stored_point(image: MetadataImage, broker: int = POINT_BROKER) -> dict[Uuid, list[PartitionPoint]]:
     """The point's offsets of the topics that still exist."""
     found = {}
     for topic in image.topics.by_id.values():
-        points = [point for index in range(len(topic.partitions)) if (point := point_of(image, topic.id, index)) is not None]
+        points = [point for index in range(len(topic.partitions)) if (point := point_of(image, topic.id, index, broker)) is not None]
         if points:
             found[topic.id] = points
     return found
@@ -83,10 +115,10 @@ def recorded_point(image: MetadataImage) -> dict[tuple[Uuid, int], PartitionPoin
     return {(topic_id, index): point for topic_id, points in offsets.items() for index, point in enumerate(points)}
 
 
-def point_records(image: MetadataImage, offsets: PointOffsets) -> list[ConfigRecord]:
+def point_records(image: MetadataImage, offsets: PointOffsets, broker: int = POINT_BROKER) -> list[ConfigRecord]:
     """The records that replace the stored point."""
     wanted = {key: text for topic_id, points in offsets.items() for key, text in _texts(topic_id.hex(), points)}
-    return _replacing(image, POINT_BROKER, "", wanted)
+    return _replacing(image, broker, "", wanted)
 
 
 def point_texts(image: MetadataImage) -> Mapping[str, str]:

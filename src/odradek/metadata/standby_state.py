@@ -10,7 +10,7 @@ import json
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, fields
 from functools import lru_cache
-from typing import Final
+from typing import Final, NamedTuple
 
 from odradek.base.identifiers import REMOTE_LOG_METADATA_TOPIC, Uuid
 from odradek.config.resource_type import ResourceType
@@ -36,10 +36,32 @@ _STATE: Final = "state"
 LINK: Final = "link"
 POINT_MS: Final = "point.ms"
 LAG_RECORDS: Final = "lag.records"
-# Prefixes of keys with an empty value: the SCRAM users and ACLs that the primary's do not replace, and the partitions to copy again.
+# Prefixes of keys: the SCRAM users and ACLs that the primary's do not replace, and the partitions to copy again.
 LOCAL_USER: Final = "local.user."
 LOCAL_ACL: Final = "local.acl."
 CLEARING: Final = "clearing."
+# The value of a LOCAL_USER key that is known not to come from a rejoin with 0.6.0.
+CONFIRMED: Final = "confirmed"
+# Prefixes of user names (`standby/separate_users.py`): a digest of the primary's password of each user that is not copied, and the users
+# for which that has changed.
+SEPARATE_USER: Final = "separate.user."
+OUTDATED_USER: Final = "outdated.user."
+# Prefixes of broker settings (`standby/inherited_defaults.py`). Only snapshots have DYNAMIC_DEFAULT.
+INHERITED_DEFAULT: Final = "inherited.default."
+FROZEN_DEFAULT: Final = "frozen.default."
+DYNAMIC_DEFAULT: Final = "dynamic.default."
+DEFAULTS_MARKED: Final = "defaults.marked"
+LATER_POINT: Final = "later.point"
+# The prefix of the partitions that had no leader to save their records before a promotion. Each replica saves its own.
+UNSAVED: Final = "unsaved."
+# The link over which a promoted cluster checks whether its predecessor accepts writes. It never stops that cluster.
+PREDECESSOR_LINK: Final = "predecessor.link"
+# Another cluster of this history that accepts writes (`OtherPrimary`).
+OTHER_PRIMARY: Final = "other.primary"
+# The prefix of the standbys whose promotion does not stop this cluster: an operator has removed them, or resumed the writes by force.
+DISMISSED_STANDBY: Final = "dismissed.standby."
+# A cluster stops reporting another primary after this long without contact.
+OTHER_PRIMARY_MS_MAX: Final = 60_000
 # `odradek up --join` reserves a node id with such a topic.
 _NODE_ID_CLAIM: Final = "__odradek_joining_node_"
 
@@ -68,6 +90,8 @@ class StandbyState:
     is_saving: bool = False
     # The compacted logs may have missed tombstones, and are copied again.
     must_clear: bool = False
+    # This cluster was restored from a backup after the fork, so all its logs are copied again.
+    is_restored_after_fork: bool = False
     # Topics of the point that the primary has since deleted and created again. A promotion finds them empty.
     emptied_topics: tuple[str, ...] = ()
     problem: str = ""
@@ -79,6 +103,14 @@ class StandbyState:
     switch_number: int = 0
     is_detaching: bool = False
     allows_inconsistent: bool = False
+    uses_later_point: bool = False
+    discards_unsaved: bool = False
+    # Not 0 while a forced promotion has stopped copying, and the leaders save the records after its point. Each attempt has another number.
+    saving_number: int = 0
+    # The partitions that are not saved yet.
+    unsaved_count: int = 0
+    # The offsets after its point that the latest promotion has saved.
+    saved_count: int = 0
 
     # The lowest leader epoch after this cluster's latest promotion, or 0.
     generation: int = 0
@@ -96,6 +128,32 @@ class StandbyState:
 
 
 NO_STATE: Final = StandbyState()
+
+
+class OtherPrimary(NamedTuple):
+    """A cluster that accepted writes at `seen_ms`. It was either promoted from this one, or is this one's predecessor."""
+
+    cluster_id: str
+    seen_ms: int
+    is_successor: bool
+
+    def record(self) -> ConfigRecord:
+        return value_record(OTHER_PRIMARY, json.dumps(self))
+
+
+def other_primary(image: MetadataImage, now_ms: int) -> OtherPrimary | None:
+    """The other primary, if this cluster is a primary and has had contact with it recently."""
+    text = standby_values(image).get(OTHER_PRIMARY)
+    if text is None or standby_state(image).role != PRIMARY:
+        return None
+    other = OtherPrimary(*json.loads(text))
+    return other if now_ms - other.seen_ms < OTHER_PRIMARY_MS_MAX else None
+
+
+def watched_link(image: MetadataImage) -> str | None:
+    """The value of PREDECESSOR_LINK. A restored or forked copy of the cluster has none, because it must not act as the original."""
+    is_original = standby_state(image).restore_generation == generation_of(image)
+    return standby_values(image).get(PREDECESSOR_LINK) if is_original else None
 
 
 def standby_state(image: MetadataImage) -> StandbyState:
@@ -135,6 +193,22 @@ def removal_records(image: MetadataImage, prefixes: Iterable[str], broker: int =
     """The records that remove every key with one of these prefixes."""
     wanted = tuple(prefixes)
     return [value_record(name, None, broker) for name in image.configs.of_broker(broker) if name.startswith(wanted)]
+
+
+def values_under(image: MetadataImage, prefix: str) -> dict[str, str]:
+    """The values whose keys have this prefix, by the rest of the key."""
+    return {name.removeprefix(prefix): value for name, value in standby_values(image).items() if name.startswith(prefix)}
+
+
+def value_changes(image: MetadataImage, prefix: str, wanted: Mapping[str, str]) -> list[ConfigRecord]:
+    """The records after which `values_under` returns `wanted`."""
+    present = values_under(image, prefix)
+    changed = [name for name in sorted({*present, *wanted}) if present.get(name) != wanted.get(name)]
+    return [value_record(f"{prefix}{name}", wanted.get(name)) for name in changed]
+
+
+def unsaved_key(topic_id: Uuid, index: int) -> str:
+    return f"{UNSAVED}{topic_id.hex()}.{index}"
 
 
 def clearing_key(topic_id: Uuid, index: int) -> str:

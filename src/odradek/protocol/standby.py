@@ -11,7 +11,8 @@ A command that does not fit the cluster's role fails with POLICY_VIOLATION. The 
 - FOLLOW makes the cluster a standby, or changes a standby's link. It has `servers` and `settings` (a client.properties as an object).
   The broker connects with them first. A cluster with topics can follow only one that was promoted from its own history.
 - PROMOTE starts a planned switch. With `force`, it promotes without the primary, or resumes the writes of a stopped cluster. `detach`
-  implies `force`, and never contacts the primary, as for a restored backup. `allow_inconsistent` accepts a standby that has no point.
+  implies `force`, and never stops the primary, as for a halted standby. `allow_inconsistent` accepts a standby that has no point.
+  `later_point` returns to the later point, and `discard_unsaved` does not wait until the records after the point are saved.
 - CANCEL ends a promotion that has not started to change the logs, and resumes the primary's writes.
 """
 
@@ -72,6 +73,7 @@ ATTACH: Final = "attach"
 RENEW: Final = "renew"
 STOP: Final = "stop"
 RESUME: Final = "resume"
+ANNOUNCE: Final = "announce"
 SYNC: Final = "sync"
 OPERATOR_COMMANDS: Final = (FOLLOW, PROMOTE, CANCEL, REMOVE)
 
@@ -112,6 +114,19 @@ class StandbyStatus:
     awaits_predecessor: bool = False
     # Whether one of them has not renewed its lease since the queried node started.
     has_unheard_standby: bool = False
+    # A standby's later point. After a promotion, it is set if the cluster has returned to that point.
+    later_point_ms: int | None = None
+    # The first of the partitions whose last records the later point may lack, and their number.
+    incomplete_partitions: tuple[str, ...] = ()
+    incomplete_partitions_count: int = 0
+    # The partitions whose records after the point a forced promotion still has to save.
+    unsaved_partitions_count: int = 0
+    # The offsets after its point that the latest promotion has saved.
+    saved_records_count: int = 0
+    # The cluster id of this primary's predecessor or successor, if that also accepts writes.
+    other_primary_id: str = ""
+    # Whether this promoted cluster still contacts its predecessor.
+    watches_predecessor: bool = False
 
     @property
     def accepts_writes(self) -> bool:
@@ -124,13 +139,14 @@ class StandbyStatus:
     def from_json(cls, data: Json) -> StandbyStatus:
         """Ignores the keys of later releases."""
         known = {field.name: data[field.name] for field in fields(cls) if field.name in data}
-        known["warnings"] = tuple(known.get("warnings", ()))
+        for name in ("warnings", "incomplete_partitions"):
+            known[name] = tuple(known.get(name, ()))
         return cls(**known)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SavedRecords:
-    """Records that a rejoin has removed from a partition. `path` is a segment file on the broker, which `odradek log dump` reads."""
+    """Records that a rejoin or a promotion has removed. `path` is a segment file on the broker, which `odradek log dump` reads."""
 
     topic: str
     partition: int

@@ -7,7 +7,7 @@ of a log whose history it has not seen. A snapshot counts only if no token has c
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple, final
 
 from odradek.metadata.standby_offsets import PartitionPoint
@@ -27,12 +27,14 @@ class Candidate(NamedTuple):
 
     def missing(self, progress: Progress, recorded: Mapping[PartitionKey, PartitionPoint]) -> PartitionKey | None:
         """The first partition that the standby does not have as it was in the snapshot."""
+        return next(self.all_missing(progress, recorded), None)
+
+    def all_missing(self, progress: Progress, recorded: Mapping[PartitionKey, PartitionPoint]) -> Iterator[PartitionKey]:
         for topic_id, topic in self.snapshot.topics.items():
             for index, point in enumerate(topic.partitions):
                 reported = progress.leaders.get((topic_id, index))
                 if reported is None or not reported.covers(point, recorded.get((topic_id, index))):
-                    return topic_id, index
-        return None
+                    yield topic_id, index
 
 
 @final

@@ -7,16 +7,15 @@ that snapshot is the point. Brokers, replica assignments and feature levels are 
 from __future__ import annotations
 
 import random
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Final
 
 from odradek.base.identifiers import Uuid
 from odradek.base.name_lists import abbreviated
 from odradek.config.broker.automatic_replication import replication_factor_for
-from odradek.config.resource_type import CLUSTER_DEFAULT, ResourceType
-from odradek.config.settings import Settings
-from odradek.config.topic.followed_defaults import FOLLOWED_DEFAULTS, LOCAL_TOPIC_SETTINGS, followed_defaults
+from odradek.config.resource_type import ResourceType
+from odradek.config.topic.followed_defaults import LOCAL_TOPIC_SETTINGS
 from odradek.config.topic.remote_rules import has_remote_storage
 from odradek.controller.configs import with_cleared_elr
 from odradek.controller.new_history import leader_epoch_record
@@ -27,17 +26,17 @@ from odradek.metadata.configs import ConfigResource
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.record_codec import MetadataRecord
 from odradek.metadata.standby_offsets import PointOffsets
-from odradek.metadata.standby_state import LOCAL_ACL, LOCAL_USER, is_local_topic, standby_values
+from odradek.metadata.standby_state import is_local_topic
 from odradek.metadata.topics import TopicImage
 from odradek.protocol.internal_records.metadata import (
     ClientQuotaRecord,
     ConfigRecord,
-    RemoveAccessControlEntryRecord,
     RemoveDelegationTokenRecord,
     RemoveTopicRecord,
-    RemoveUserScramCredentialRecord,
     TopicRecord,
 )
+from odradek.standby import inherited_defaults, separate_users
+from odradek.standby.progress import BrokerSettings
 from odradek.standby.snapshot import Snapshot, TopicSnapshot, copied_topics
 
 # One commit creates about this many partitions. A topic is never split.
@@ -55,9 +54,9 @@ class CannotPlace(Exception):
 class OwnCluster:
     """The standby's static settings that affect what it copies."""
 
+    cluster_id: str
     topic_defaults: TopicDefaults
-    # The result of `followed_defaults` for the static settings.
-    log_defaults: Mapping[str, str]
+    controller: BrokerSettings
     has_remote_storage: bool
     has_authorizer: bool
 
@@ -125,11 +124,21 @@ def removal_records(topic_ids: list[Uuid]) -> list[MetadataRecord]:
     return [RemoveTopicRecord(topic_id=topic_id) for topic_id in topic_ids]
 
 
-def settings_records(image: MetadataImage, snapshot: Snapshot, own: OwnCluster) -> list[MetadataRecord]:
-    """The changes of configs, quotas, ACLs, SCRAM users and delegation tokens."""
+def settings_records(
+    image: MetadataImage, snapshot: Snapshot, own: OwnCluster, brokers: Collection[BrokerSettings]
+) -> list[MetadataRecord]:
+    """The changes of configs, quotas, ACLs, SCRAM users and delegation tokens. `brokers` are those that have reported."""
     primary = snapshot.metadata
-    configs = with_cleared_elr(image, list(_configs(image, snapshot, own)))
-    return [*configs, *_quotas(image, primary), *_acls(image, primary), *_users(image, primary), *_tokens(image, primary)]
+    static_defaults = [broker.defaults for broker in brokers or [own.controller]]
+    node_users = {user for node in (own.controller, *brokers) for user in node.node_users}
+    return [
+        *inherited_defaults.following_records(image, primary, static_defaults),
+        *with_cleared_elr(image, list(_configs(image, snapshot, own))),
+        *_quotas(image, primary),
+        *separate_users.acl_records(image, primary, own.cluster_id),
+        *separate_users.user_records(image, primary, own.cluster_id, node_users),
+        *_tokens(image, primary),
+    ]
 
 
 def warnings_about(image: MetadataImage, snapshot: Snapshot, own: OwnCluster) -> tuple[str, ...]:
@@ -148,12 +157,6 @@ def warnings_about(image: MetadataImage, snapshot: Snapshot, own: OwnCluster) ->
 
 def _wanted_configs(snapshot: Snapshot, resource: ConfigResource, own: OwnCluster) -> Mapping[str, str]:
     configs = snapshot.metadata.configs.of(*resource)
-    if resource.type == ResourceType.BROKER:
-        # A default that both clusters have left unchanged stays unset.
-        built_in = followed_defaults(Settings())
-        return {
-            name: value for name, value in configs.items() if name in built_in and not value == built_in[name] == own.log_defaults[name]
-        }
     if resource.type != ResourceType.TOPIC or own.has_remote_storage:
         return configs
     return _without_tiering(configs)
@@ -167,10 +170,8 @@ def _configs(image: MetadataImage, snapshot: Snapshot, own: OwnCluster) -> Itera
     for resource in sorted({*image.configs.by_resource, *snapshot.metadata.configs.by_resource}):
         present = image.configs.of(*resource)
         if resource.type == ResourceType.BROKER:
-            if resource.name != CLUSTER_DEFAULT:
-                continue
-            present = {name: value for name, value in present.items() if name in FOLLOWED_DEFAULTS}
-        elif resource.type == ResourceType.TOPIC:
+            continue
+        if resource.type == ResourceType.TOPIC:
             topic = image.topics.by_name.get(resource.name)
             # A topic that is newer than the snapshot keeps the configs that it was created with.
             if topic is None or topic.id not in snapshot.topics or is_local_topic(topic.name):
@@ -199,24 +200,6 @@ def _quotas(image: MetadataImage, primary: MetadataImage) -> Iterator[MetadataRe
 def _by_quota(image: MetadataImage) -> dict[object, ClientQuotaRecord]:
     records = image.client_quotas.records()
     return {(record.key, *((part.entity_type, part.entity_name) for part in record.entity)): record for record in records}
-
-
-def _acls(image: MetadataImage, primary: MetadataImage) -> Iterator[MetadataRecord]:
-    values = standby_values(image)
-    for acl_id in image.acls.entries:
-        if acl_id not in primary.acls.entries and f"{LOCAL_ACL}{acl_id.hex()}" not in values:
-            yield RemoveAccessControlEntryRecord(id=acl_id)
-    yield from (record for record in primary.acls.records() if record.id not in image.acls.entries)
-
-
-def _users(image: MetadataImage, primary: MetadataImage) -> Iterator[MetadataRecord]:
-    values = standby_values(image)
-    for key in image.scram.credentials:
-        if key not in primary.scram.credentials and f"{LOCAL_USER}{key.user}" not in values:
-            yield RemoveUserScramCredentialRecord(name=key.user, mechanism=key.mechanism)
-    for (key, credential), record in zip(primary.scram.credentials.items(), primary.scram.records(), strict=True):
-        if image.scram.credentials.get(key) != credential and f"{LOCAL_USER}{key.user}" not in values:
-            yield record
 
 
 def _tokens(image: MetadataImage, primary: MetadataImage) -> Iterator[MetadataRecord]:

@@ -20,6 +20,7 @@ from odradek.metadata.standby_offsets import (
     EMPTY_POINT,
     PROMOTION_LEASE,
     PartitionPoint,
+    later_point_removal_records,
     lease_removal_records,
     leases_of,
     point_records,
@@ -30,14 +31,15 @@ from odradek.metadata.standby_state import StandbyState, standby_state, standby_
 from odradek.standby import followed_metadata, rejoin
 from odradek.standby.candidates import Candidate, Candidates
 from odradek.standby.followed_metadata import OwnCluster
-from odradek.standby.progress import AHEAD, COPYING, LOST, Progress
+from odradek.standby.later_point import LaterCandidates
+from odradek.standby.progress import AHEAD, COPYING, LOST, BrokerSettings, Progress
 from odradek.standby.snapshot import PartitionKey, Snapshot, copied_partitions, copied_topics, partition_names
 
 # The state is one string in a metadata record.
 EMPTIED_TOPICS_MAX: Final = 20
 SERVERS_MAX: Final = 10
 PROBLEM_LENGTH_MAX: Final = 2_000
-KEEP_POINT: Final = "`odradek standby promote --force` keeps this cluster's point"
+KEEP_POINT: Final = "`odradek standby promote --detach` makes this cluster a second primary with its point, and does not stop the first"
 REMEDY: Final = f"`odradek standby rejoin` follows the primary again, and {KEEP_POINT}"
 
 
@@ -49,7 +51,10 @@ class Follower:
         self._own = own
         self._rng = rng
         self._candidates = Candidates()
-        self._applied_digest = ""
+        self._later_candidates = LaterCandidates()
+        # The last report of each broker, and the snapshot's digest and reports with which the settings were last applied.
+        self._broker_settings: dict[int, BrokerSettings] = {}
+        self._applied: tuple[str, dict[int, BrokerSettings]] | None = None
         # The topics that the snapshots after the point have. The others are deleted when one of those becomes the point.
         self._newest_use_ms: dict[Uuid, int] = {}
         self.latest: Snapshot | None = None
@@ -69,7 +74,8 @@ class Follower:
             return f"the primary has started a new history, as after a restore; only a new standby can follow it, and {KEEP_POINT}"
         if state.has_point and snapshot.lease_id != state.lease_id:
             return f"this standby was removed, or away for longer than odradek.standby.lease.ms, and may have missed tombstones; {REMEDY}"
-        shrunk = [key for key, point in recorded_point(image).items() if (now := snapshot.point_of(key)) and now.end < point.end]
+        online = {key: point for key, point in recorded_point(image).items() if key not in snapshot.offline}
+        shrunk = [key for key, point in online.items() if (now := snapshot.point_of(key)) and now.end < point.end]
         return _lost_by_primary(image, shrunk) if shrunk else None
 
     def lease_to_request(self, image: MetadataImage, snapshot: Snapshot, now_ms: int) -> str | None:
@@ -106,7 +112,8 @@ class Follower:
             removed += [topic for topic in copied_topics(image) if topic.id not in snapshot.topics and topic not in removed]
         if removed:
             self._candidates.clear()
-        self._candidates.add(candidate)
+        if not snapshot.offline:
+            self._candidates.add(candidate)
         in_point = stored_point(image) if removed and state.has_point else {}
         emptied = sorted({*state.emptied_topics, *(topic.name for topic in removed if topic.id in in_point)})
         after = replace(
@@ -117,6 +124,11 @@ class Follower:
             warnings=followed_metadata.warnings_about(image, snapshot, self._own),
         )
         return followed_metadata.removal_records([topic.id for topic in removed]) + _changed(state, after)
+
+    def on_overdue_snapshot(self, image: MetadataImage, candidate: Candidate, progress: Progress) -> None:
+        """Keep a snapshot that `on_snapshot` has accepted as a candidate for the later point."""
+        if standby_state(image).has_point:
+            self._later_candidates.add(image, candidate, progress)
 
     def creation_records(self, image: MetadataImage) -> list[MetadataRecord]:
         """The next topics and partitions to create, until this returns nothing. Raises CannotPlace."""
@@ -144,6 +156,8 @@ class Follower:
     def on_progress(self, image: MetadataImage, progress: Progress) -> list[MetadataRecord]:
         """Record a new point, or the next step of a repair."""
         state = standby_state(image)
+        reported = {**self._broker_settings, **progress.settings}
+        self._broker_settings = {broker_id: settings for broker_id, settings in reported.items() if broker_id in image.cluster.brokers}
         self._candidates.drop_disrupted(progress)
         if ahead := progress.keys_in(AHEAD):
             return halting_records(image, _lost_by_primary(image, ahead))
@@ -159,13 +173,20 @@ class Follower:
             self._candidates.clear()
             return finished
         complete = self._candidates.take_complete(progress, recorded_point(image))
-        return [] if complete is None else self._point_records(image, state, complete)
+        if complete is None:
+            return self._later_candidates.on_progress(image, progress)
+        return [*self._dropping_later_point(image), *self._point_records(image, state, complete)]
+
+    def _dropping_later_point(self, image: MetadataImage) -> list[MetadataRecord]:
+        self._later_candidates.clear()
+        return list(later_point_removal_records(image))
 
     def _starting_again(self, image: MetadataImage, keys: list[PartitionKey]) -> list[MetadataRecord]:
         """Give up the point, and copy these partitions again."""
         self._candidates.clear()
         without_point = replace(standby_state(image), has_point=False, emptied_topics=())
-        return [*rejoin.clearing_records(image, keys), value_record(stored.POINT_MS, None), without_point.record()]
+        records = [*rejoin.clearing_records(image, keys), *self._dropping_later_point(image)]
+        return [*records, value_record(stored.POINT_MS, None), without_point.record()]
 
     def _records_after_saving(self, image: MetadataImage, state: StandbyState, progress: Progress) -> list[MetadataRecord]:
         if self.latest is None or rejoin.unsaved(image, progress) or rejoin.undecided(image, progress, self.latest):
@@ -173,7 +194,7 @@ class Follower:
         records = rejoin.records_after_saving(image, progress, self.latest)
         for cluster_id in leases_of(image):
             records += lease_removal_records(image, cluster_id)
-        return [*records, *point_records(image, {}), replace(state, is_saving=False).record()]
+        return [*records, *point_records(image, {}), replace(state, is_saving=False, is_restored_after_fork=False).record()]
 
     def _records_after_lost_lease(self, image: MetadataImage, state: StandbyState, progress: Progress) -> list[MetadataRecord]:
         """Clear the compacted logs, once a fetch has found and saved the divergent records of each."""
@@ -198,9 +219,9 @@ class Follower:
     def _snapshot_records(self, image: MetadataImage, snapshot: Snapshot) -> list[MetadataRecord]:
         # The settings come last, because they can change the partitions that the epoch records replace.
         records = [*point_records(image, snapshot.offsets), *followed_metadata.epoch_records(image, snapshot.offsets)]
-        if snapshot.digest != self._applied_digest:
-            self._applied_digest = snapshot.digest
-            records += followed_metadata.settings_records(image, snapshot, self._own)
+        if (snapshot.digest, self._broker_settings) != self._applied:
+            self._applied = (snapshot.digest, self._broker_settings)
+            records += followed_metadata.settings_records(image, snapshot, self._own, self._broker_settings.values())
         return records
 
     # Status
@@ -254,9 +275,9 @@ def halting_records(image: MetadataImage, reason: str) -> list[MetadataRecord]:
     return [replace(standby_state(image), is_halted=True, problem=reason[:PROBLEM_LENGTH_MAX]).record()]
 
 
-def problem_records(image: MetadataImage, problem: str, *, replaces_halt: bool = False) -> list[MetadataRecord]:
+def problem_records(image: MetadataImage, problem: str) -> list[MetadataRecord]:
     state = standby_state(image)
-    if state.is_halted and not replaces_halt:
+    if state.is_halted:
         return []
     return _changed(state, replace(state, problem=problem[:PROBLEM_LENGTH_MAX]))
 

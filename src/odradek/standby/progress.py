@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from odradek.base.identifiers import Uuid
@@ -19,7 +19,7 @@ COPYING: Final = "copying"
 AHEAD: Final = "ahead"
 # This cluster has lost records of the point, and the primary has since compacted or deleted them.
 LOST: Final = "lost"
-# The records after the fork are in a file, or there are none.
+# The records after the fork, or after a promotion's point, are in a file, or there are none.
 SAVED: Final = "saved"
 # The log was emptied, and waits for the other replicas to do the same.
 CLEARED: Final = "cleared"
@@ -58,6 +58,13 @@ class ReplicaProgress(NamedTuple):
         return self.replicated_offset >= point.end and self.has_history_of(point)
 
 
+class BrokerSettings(NamedTuple):
+    """A broker's static defaults for topics (`followed_defaults`), and the users with which it authenticates to other nodes."""
+
+    defaults: Mapping[str, str]
+    node_users: list[str]
+
+
 @dataclass(frozen=True, slots=True)
 class Progress:
     """The reports of the brokers that have responded. Followers report only while a cluster saves or clears logs."""
@@ -65,6 +72,9 @@ class Progress:
     tokens: Mapping[int, str]
     leaders: Mapping[PartitionKey, ReplicaProgress]
     replicas: Mapping[PartitionKey, Mapping[int, ReplicaProgress]]
+    # By broker id. A broker of 0.6.0 reports neither.
+    settings: Mapping[int, BrokerSettings] = field(default_factory=dict)
+    saving_numbers: Mapping[int, int] = field(default_factory=dict)
 
     @classmethod
     def from_json(cls, reports: Mapping[int, Json], image: MetadataImage) -> Progress:
@@ -81,7 +91,10 @@ class Progress:
                 progress = replicas.setdefault(key, {})[broker_id] = ReplicaProgress(*values)
                 if registration.leader == broker_id:
                     leaders[key] = progress
-        return cls({broker_id: report["token"] for broker_id, report in reports.items()}, leaders, replicas)
+        tokens = {broker_id: report["token"] for broker_id, report in reports.items()}
+        settings = {broker_id: BrokerSettings(*report["settings"]) for broker_id, report in reports.items() if "settings" in report}
+        saving_numbers = {broker_id: report.get("saving_number", 0) for broker_id, report in reports.items()}
+        return cls(tokens, leaders, replicas, settings, saving_numbers)
 
     def keys_in(self, condition: str) -> list[PartitionKey]:
         return [key for key, progress in self.leaders.items() if progress.condition == condition]

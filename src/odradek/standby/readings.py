@@ -9,7 +9,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.base.identifiers import Uuid
 from odradek.metadata.image import MetadataImage
-from odradek.metadata.standby_offsets import PartitionPoint
+from odradek.metadata.standby_offsets import EMPTY_POINT, PartitionPoint
 from odradek.standby.snapshot import TopicSnapshot, copied_partitions, copied_topics, partition_names
 
 
@@ -30,6 +30,15 @@ class Reading(NamedTuple):
     def from_json(cls, row: list[Any]) -> Reading:
         topic_id, partition, leader_epoch, point, is_compacted, is_final = row
         return cls(Uuid(bytes.fromhex(topic_id)), partition, leader_epoch, PartitionPoint(*point), is_compacted, is_final)
+
+
+def offline_readings(image: MetadataImage) -> list[Reading]:
+    """Empty readings that take the place of the partitions without a leader."""
+    return [
+        Reading(topic_id, index, registration.leader_epoch, EMPTY_POINT, is_compacted=False, is_final=False)
+        for (topic_id, index), registration in copied_partitions(image).items()
+        if not registration.has_leader
+    ]
 
 
 def topics_of(image: MetadataImage, readings: Iterable[Reading]) -> dict[Uuid, TopicSnapshot]:

@@ -39,6 +39,9 @@ def needs_clearing(image: MetadataImage, progress: Progress, snapshot: Snapshot,
     # Both clusters have added this partition after the fork, so their leader epochs in it are unrelated.
     if fork is None:
         return True
+    # A restore has started leader epochs that are unrelated to the primary's.
+    if standby_state(image).is_restored_after_fork:
+        return True
     if leader.end_offset == 0:
         return False
     if leader.start_offset > current.start:

@@ -20,7 +20,7 @@ from odradek.metadata.image import EMPTY_IMAGE, MetadataImage
 from odradek.metadata.partition_registration import PartitionRegistration
 from odradek.metadata.record_codec import MetadataRecord, decode_metadata_record, encode_metadata_record
 from odradek.metadata.standby_offsets import PartitionPoint, PointOffsets
-from odradek.metadata.standby_state import is_local_topic
+from odradek.metadata.standby_state import is_local_topic, value_record
 from odradek.metadata.topics import TopicImage
 from odradek.protocol.internal_records.metadata import ConfigRecord
 from odradek.protocol.standby import Json
@@ -51,11 +51,12 @@ class EncodedMetadata(NamedTuple):
     records: list[str]
 
 
-def encode_metadata(image: MetadataImage, defaults: Mapping[str, str]) -> EncodedMetadata:
-    """`defaults` are the broker settings that the standby takes as its cluster-wide defaults."""
+def encode_metadata(image: MetadataImage, defaults: Mapping[str, str], marks: Mapping[str, str]) -> EncodedMetadata:
+    """`defaults` are the broker settings that the standby takes as its cluster-wide defaults, and `marks` its `standby_values`."""
     version = image.features.metadata_version_or_minimum
+    copied = [*_copied_records(image, defaults), *(value_record(name, value) for name, value in marks.items())]
     # Sorted, because brokers that have replayed different snapshots must compute the same digest.
-    records = sorted(b64encode(encode_metadata_record(record, version)).decode() for record in _copied_records(image, defaults))
+    records = sorted(b64encode(encode_metadata_record(record, version)).decode() for record in copied)
     topics = sorted(f"{topic.name}:{topic.id.hex()}" for topic in copied_topics(image))
     return EncodedMetadata(sha256(" ".join(records + topics).encode()).hexdigest(), records)
 
@@ -107,6 +108,8 @@ class Snapshot:
     topics: Mapping[Uuid, TopicSnapshot]
     digest: str
     metadata: MetadataImage
+    # The partitions without a leader, which have empty offsets. There are none unless the query has allowed them.
+    offline: frozenset[PartitionKey] = frozenset()
 
     @property
     def offsets(self) -> PointOffsets:
@@ -135,4 +138,5 @@ class Snapshot:
             topics=topics,
             digest=data["digest"],
             metadata=previous.metadata if previous is not None and is_known else decode_metadata(data["records"]),
+            offline=frozenset((Uuid(bytes.fromhex(topic_id)), index) for topic_id, index in data.get("offline", ())),
         )

@@ -7,8 +7,9 @@ from typing import Final
 from odradek.config.broker.standby_link import StandbyLink
 from odradek.metadata import standby_state as stored
 from odradek.metadata.image import MetadataImage
-from odradek.metadata.standby_offsets import leases_of
+from odradek.metadata.standby_offsets import later_point, leases_of
 from odradek.protocol.standby import StandbyStatus
+from odradek.standby import inherited_defaults, separate_users
 
 RESTORED: Final = "this cluster was restored from a standby's backup; `odradek standby promote --force` makes it accept writes"
 
@@ -20,17 +21,34 @@ def has_unheard_standby(image: MetadataImage, since_ms: int) -> bool:
     return any(lease.is_attached and lease.renewed_ms < since_ms for lease in leases_of(image).values())
 
 
+def lasting_warnings(image: MetadataImage, cluster_id: str, now_ms: int) -> list[str]:
+    """The warnings that last until an operator acts."""
+    warnings = [*inherited_defaults.warnings(image), *separate_users.warnings(image)]
+    other = stored.other_primary(image, now_ms)
+    if other is None:
+        return warnings
+    old_id, new_id = (cluster_id, other.cluster_id) if other.is_successor else (other.cluster_id, cluster_id)
+    two_primaries = (
+        f"there are two primaries: cluster {other.cluster_id} also accepts writes, so the topics diverge. "
+        f"`odradek standby rejoin` on cluster {old_id} ends its writes, saves its divergent records, and makes it a standby of {new_id}. "
+        f"If both are meant to run, `odradek standby remove {old_id}` on cluster {new_id} ends this warning"
+    )
+    return [two_primaries, *warnings]
+
+
 def standby_status(image: MetadataImage, cluster_id: str, now_ms: int) -> StandbyStatus:
     """The point's age is measured until `now_ms` on a standby, and until the promotion on a promoted cluster."""
     state, values = stored.standby_state(image), stored.standby_values(image)
     point_ms = int(values[stored.POINT_MS]) if state.has_point and state.role != stored.STOPPED else None
     measured_ms = now_ms if state.role == stored.STANDBY else state.promoted_ms
-    warnings = state.warnings
+    warnings = (*lasting_warnings(image, cluster_id, now_ms), *state.warnings)
     if state.emptied_topics and state.has_point:
         warnings += (f"the primary recreated these topics after the point, which has them empty: {', '.join(state.emptied_topics)}",)
     is_primary = state.role == stored.PRIMARY
     is_restored = stored.is_restored_standby(image)
     leases = leases_of(image)
+    later = None if point_ms is None else later_point(image)
+    other = stored.other_primary(image, now_ms)
     return StandbyStatus(
         cluster_id=cluster_id,
         role=state.role,
@@ -51,4 +69,11 @@ def standby_status(image: MetadataImage, cluster_id: str, now_ms: int) -> Standb
         is_predecessor_stopped=state.is_predecessor_stopped,
         standbys={standby_id: lease.renewed_ms for standby_id, lease in leases.items()},
         awaits_predecessor=not all(lease.is_attached for lease in leases.values()),
+        later_point_ms=None if later is None else later.point_ms,
+        incomplete_partitions=() if later is None else later.incomplete,
+        incomplete_partitions_count=0 if later is None else later.incomplete_count,
+        unsaved_partitions_count=state.unsaved_count,
+        saved_records_count=state.saved_count,
+        other_primary_id="" if other is None else other.cluster_id,
+        watches_predecessor=is_primary and (stored.LINK in values or stored.PREDECESSOR_LINK in values),
     )

@@ -72,6 +72,21 @@ async def promote(region: Region, **arguments: object) -> StandbyStatus:
     return status
 
 
+async def switch(to: Region, former: Region) -> None:
+    """Promote `to` as planned, and make the former primary its standby."""
+    await to.catch_up()
+    await promote(to)
+    await former.follow(to)
+    await former.catch_up()
+
+
+async def restart(region: Region, settings: Mapping[str, str]) -> None:
+    await region.stop()
+    for node in region.nodes:
+        node.configure(settings)
+    await region.start()
+
+
 async def write(region: Region, *values: str | None, partition: TopicPartition = ORDERS, key: str = "key") -> None:
     """Write each value as a separate batch."""
     async with region.producer() as producer:

@@ -153,7 +153,7 @@ def test_user_without_permissions_gets_only_the_status():
         assert await query_code(standby.STATUS) == ErrorCode.NONE
         queries = (standby.SNAPSHOT, standby.FORK, standby.HOLD, standby.PROGRESS, standby.SAVED)
         codes = [await query_code(operation) for operation in queries]
-        commands = (standby.FOLLOW, standby.PROMOTE, standby.REMOVE, standby.ATTACH, standby.STOP)
+        commands = (standby.FOLLOW, standby.PROMOTE, standby.REMOVE, standby.ATTACH, standby.STOP, standby.ANNOUNCE)
         codes += [await command_code(operation) for operation in commands]
         assert set(codes) == {ErrorCode.CLUSTER_AUTHORIZATION_FAILED}
 

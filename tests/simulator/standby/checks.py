@@ -9,10 +9,12 @@ from typing import Final, NamedTuple
 
 from odradek.base.identifiers import TopicPartition
 from odradek.client.errors import ClientError
+from odradek.config.broker.dynamic import merged_settings
+from odradek.config.topic.followed_defaults import FOLLOWED_DEFAULTS, followed_defaults
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.standby_offsets import recorded_point
-from odradek.metadata.standby_state import POINT_MS, STANDBY, standby_state, standby_values
+from odradek.metadata.standby_state import INHERITED_DEFAULT, POINT_MS, STANDBY, standby_state, standby_values, values_under
 from odradek.standby.snapshot import copied_topics
 from tests.simulator.checkers.history import BrokenPromise
 from tests.simulator.standby.region import PATIENCE_S, PAUSE_S, Region, StoredRecord
@@ -38,6 +40,8 @@ POINT_AGE: Final = "the point has everything that was acknowledged before its ti
 NOTHING_BEYOND: Final = "a standby shows nothing beyond its point"
 SAME_CONTENTS: Final = "a standby equals its primary"
 DIVERGENT_SAVED: Final = "a rejoin saves what it removes"
+COPIED_SAVED: Final = "a promotion saves what it removes"
+ONLY_ROLE_CHANGES: Final = "a failover changes nothing but the role"
 
 
 class Contents(NamedTuple):
@@ -140,8 +144,42 @@ async def check_saved(former: Region, steps: Sequence[Acknowledged], steps_count
     return len(lost)
 
 
+async def check_copied_saved(
+    promoted: Region, copied_ends: Mapping[TopicPartition, int], steps: Sequence[Acknowledged], steps_count: int
+) -> int:
+    """Check that the steps that the standby had copied, and its promotion has removed, are in its files. Return their number."""
+    removed = [done for done in steps if done.step.number >= steps_count and done.offset < copied_ends.get(done.step.partition, 0)]
+    # A later record can have replaced one of the compacted topic before the standby fetched it.
+    orders = [done for done in removed if done.step.partition in ORDERS]
+    saved = await promoted.saved_values() if orders else {}
+    if missing := [done.value for done in orders if done.value not in saved.get(done.step.partition, ())]:
+        raise BrokenPromise(COPIED_SAVED, f"no file has {missing}")
+    return len(orders)
+
+
+def shared_settings(region: Region) -> dict[str, object]:
+    """The users, ACLs, quotas and broker defaults for topics. They are equal in both regions, unless one has its own users or ACLs."""
+    image = region.image
+    cluster_wide = image.configs.of_cluster()
+    inherited = values_under(image, INHERITED_DEFAULT)
+    return {
+        "users": dict(image.scram.credentials),
+        "ACLs": dict(image.acls.entries),
+        "quotas": image.client_quotas,
+        "effective defaults": followed_defaults(merged_settings(region.nodes[0].settings, cluster_wide)),
+        "dynamic defaults": {name: value for name, value in cluster_wide.items() if name in FOLLOWED_DEFAULTS and name not in inherited},
+    }
+
+
+def check_same_settings(guarantee: str, expected: Mapping[str, object], region: Region) -> None:
+    for kind, found in shared_settings(region).items():
+        if found != expected[kind]:
+            raise BrokenPromise(guarantee, f"the {kind} of {region.name} are {found} instead of {expected[kind]}")
+
+
 async def check_equal(primary: Region, follower: Region) -> None:
-    """Compare the topics, their settings and their records, after the standby has caught up with an idle primary."""
+    """Compare the settings, the topics and their records, after the standby has caught up with an idle primary."""
+    check_same_settings(SAME_CONTENTS, shared_settings(primary), follower)
     described = [_described(region.image) for region in (primary, follower)]
     if described[0] != described[1]:
         raise BrokenPromise(SAME_CONTENTS, f"the topics differ: {described}")

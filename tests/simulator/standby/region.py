@@ -23,6 +23,7 @@ from odradek.protocol.messages.incremental_alter_configs import IncrementalAlter
 from odradek.protocol.messages.list_offsets import ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic
 from odradek.protocol.standby import SavedRecords, StandbyStatus
 from odradek.records.batch import decode_records, iterate_batches
+from odradek.standby.progress import Progress
 from tests.simulator.checkers.history import BrokenPromise
 from tests.simulator.clients.client import NoResponse
 from tests.simulator.clients.cluster_client import ClusterClient, ClusterView
@@ -216,6 +217,21 @@ class Region:
         offset = self.image.offset
         while any(node.is_running and node.image is not None and node.image.offset < offset for node in self.nodes):
             await asyncio.sleep(PAUSE_S / 10)
+
+    async def copied_ends(self) -> dict[TopicPartition, int]:
+        """The offsets below which a standby's ISRs have the records, for the partitions whose leaders respond."""
+        reports = {}
+        for number in range(1, self.size + 1):
+
+            async def attempt(client: ClusterClient, number: int = number) -> dict:
+                query = standby.query_request({"op": standby.PROGRESS})
+                return standby.query_result(await client.ask_node(number, query, DescribeConfigsResponse, 4))
+
+            if self.nodes[number - 1].is_running:
+                reports[number] = await self.retried(standby.PROGRESS, attempt)
+        image = self.image
+        leaders = Progress.from_json(reports, image).leaders.items()
+        return {TopicPartition(image.topics.by_id[topic_id].name, index): leader.replicated_offset for (topic_id, index), leader in leaders}
 
     async def saved_values(self) -> dict[TopicPartition, set[str | None]]:
         """The values in the files that all brokers list as saved."""

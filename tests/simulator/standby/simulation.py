@@ -31,7 +31,7 @@ from tests.simulator.record_simulation import Outcome, run_scenario
 from tests.simulator.standby import checks
 from tests.simulator.standby.faults import Faults
 from tests.simulator.standby.region import PATIENCE_S, PAUSE_S, Region, StoredRecord
-from tests.simulator.standby.workload import CREDITS, DEBITS, ORDERS, Workload, create_topics
+from tests.simulator.standby.workload import CREDITS, DEBITS, ORDERS, Workload, create_settings, create_topics
 
 SECONDS_DEFAULT: Final = 4
 ENDING_S_MAX: Final = 900
@@ -90,7 +90,7 @@ class _Run:
         self._plan = plan
         self._rng = world.rng_for("operator")
         self.counts: Counter[str] = Counter()
-        self._primary = Region(world, "east", plan.sizes[0], plan.settings, is_tiered=plan.tiered[0])
+        self._primary = Region(world, "east", plan.sizes[0], plan.settings | {"log.retention.hours": "720"}, is_tiered=plan.tiered[0])
         following = plan.settings | {"odradek.standby.of": self._primary.servers}
         self._standby = Region(world, "west", plan.sizes[1], following, is_tiered=plan.tiered[1])
         self._witness = checks.PointWitness()
@@ -105,6 +105,8 @@ class _Run:
         async with asyncio.timeout(self._plan.seconds + ENDING_S_MAX):
             await self._primary.start()
             await create_topics(self._primary, is_tiered=self._plan.tiered[0])
+            await create_settings(self._primary)
+            settings = checks.shared_settings(self._primary)
             workload = self._start_workload(0)
             # The standby has a backlog to copy.
             await asyncio.sleep(self._rng.random() * self._plan.seconds / 2)
@@ -112,6 +114,7 @@ class _Run:
             self._cause_faults(1)
             for era, switch in enumerate(self._plan.switches, 1):
                 workload = await self._switch(workload, switch, era)
+                checks.check_same_settings(checks.ONLY_ROLE_CHANGES, settings, self._primary)
             await self._finish(workload)
 
     def _start_workload(self, era: int) -> Workload:
@@ -137,6 +140,7 @@ class _Run:
         else:
             await self._lose_primary(switch)
         seen = {} if switch is Switch.PLANNED else await self._read_standby()
+        copied_ends = {} if switch is Switch.PLANNED else await promoted.copied_ends()
         if switch is not Switch.PLANNED:
             self._cause_faults(0.05, promoted)
             await promoted.command(standby.PROMOTE, force=True)
@@ -152,6 +156,7 @@ class _Run:
         if switch is Switch.PLANNED:
             checks.check_nothing_lost(contents, self._steps_count, workload)
         checks.check_point_age(self._steps_count, workload, status.point_ms)
+        self.counts["saved by promotions"] += await checks.check_copied_saved(promoted, copied_ends, workload.steps, self._steps_count)
 
         self._primary, self._standby = promoted, former
         continued = self._start_workload(era)

@@ -14,10 +14,12 @@ from typing import Final, NamedTuple
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin import Admin
+from odradek.client.admin.core.config_calls import Resource
 from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.errors import BrokerError, ClientError, NoBrokersAvailable
 from odradek.client.producer.producer import Producer
+from odradek.config.resource_type import CLUSTER_DEFAULT, ResourceType
 from tests.simulator.machine.world import World
 from tests.simulator.standby.region import Region
 from tests.simulator.tiered_storage import TOPIC_SETTINGS
@@ -222,6 +224,15 @@ async def create_topics(region: Region, *, is_tiered: bool) -> None:
         "purged": NewTopic(1, settings=SMALL_SEGMENTS),
     }
     await create_all(region, topics | {"debits": NewTopic(1), "credits": NewTopic(1)})
+
+
+async def create_settings(region: Region) -> None:
+    """Add a user, a quota and a dynamic default, which no switch may change."""
+    async with region.admin() as admin:
+        await admin.users.set_password("anna", "secret")
+        (await admin.quotas.alter({(("user", "anna"),): {"producer_byte_rate": 1e9}})).all()
+        (await admin.settings.alter({Resource(ResourceType.BROKER, CLUSTER_DEFAULT): {"message.max.bytes": "2000000"}})).all()
+    await region.until_applied()
 
 
 async def create_all(region: Region, topics: dict[str, NewTopic]) -> None:

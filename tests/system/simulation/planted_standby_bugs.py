@@ -13,7 +13,8 @@ from odradek.broker.standby.driver import RoleDriver
 from odradek.broker.standby.holds import Holds
 from odradek.broker.standby.roles import ReplicaRoles
 from odradek.metadata.standby_offsets import EMPTY_POINT
-from odradek.standby import rejoin
+from odradek.metadata.standby_state import standby_state
+from odradek.standby import inherited_defaults, rejoin
 from odradek.standby.candidates import Candidate
 from odradek.standby.follower import Follower
 from tests.simulator.standby import checks
@@ -140,8 +141,25 @@ def rejoin_saves_nothing() -> Iterator[None]:
     async def save_nothing(*_):
         return
 
-    with patch.object(copies, "save_from", save_nothing), patch.object(partition_copy, "save_from", save_nothing):
+    save_from = copies.save_from
+
+    async def save_only_for_a_promotion(parts, partition, first_offset):
+        if not standby_state(parts.image).is_saving:
+            await save_from(parts, partition, first_offset)
+
+    with patch.object(copies, "save_from", save_only_for_a_promotion), patch.object(partition_copy, "save_from", save_nothing):
         yield
+
+
+def promotion_saves_nothing() -> AbstractContextManager[object]:
+    async def save_nothing(*_):
+        return
+
+    return patch.object(copies, "save_from", save_nothing)
+
+
+def static_defaults_become_dynamic() -> AbstractContextManager[object]:
+    return patch.object(inherited_defaults, "value_changes", lambda *_: [])
 
 
 # The guarantee that each bug breaks, and a plan in which that shows soon.
@@ -155,5 +173,7 @@ BROKEN_BY: Mapping[Plant, tuple[str, StandbyPlan]] = {
     standby_compacts_beyond_its_point: (checks.WHOLE_STATE, OLD_POINT),
     rejoin_only_truncates_compacted_logs: (checks.SAME_CONTENTS, SEPARATION),
     rejoin_saves_nothing: (checks.DIVERGENT_SAVED, SEPARATION),
+    promotion_saves_nothing: (checks.COPIED_SAVED, OLD_POINT),
+    static_defaults_become_dynamic: (checks.ONLY_ROLE_CHANGES, OUTAGE),
 }
 PLANTED_STANDBY_BUGS: Mapping[Plant, Scenario] = {plant: partial(simulate_standby, plan=plan) for plant, (_, plan) in BROKEN_BY.items()}

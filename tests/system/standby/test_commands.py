@@ -1,5 +1,6 @@
 """The `standby` commands, and the drills that a mirror fails, between clusters in this process."""
 
+import argparse
 import asyncio
 import json
 import signal
@@ -9,6 +10,7 @@ from contextlib import ExitStack
 import pytest
 from confluent_kafka import Producer
 
+from odradek.cli.standby import promote
 from odradek.client import Consumer, TopicPartition
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.services.cluster_role import is_lossless_between
@@ -72,6 +74,9 @@ def test_both_status_commands_show_the_roles_and_the_age_of_the_point(clusters):
         ("promote --context west", 2, "needs confirmation"),
         ("promote --context west --allow-inconsistent --yes", 2, "applies only to --force"),
         ("promote --context west --force --dry-run", 0, "returns to its consistent point of"),
+        ("promote --context west --force --dry-run", 0, "becomes read-only as soon as this cluster reaches it"),
+        ("promote --context west --detach --dry-run", 0, "is not stopped. If it runs, both clusters accept writes"),
+        ("promote --context west --later-point --yes", 2, "applies only to --force"),
         ("rejoin west --context east --yes", 1, "is not a primary"),
         ("rejoin east --context east --yes", 1, "names this cluster itself"),
         ("rejoin east --context west --dry-run", 0, "with the credentials of context east"),
@@ -179,6 +184,32 @@ def test_forcing_a_stopped_primary_warns_of_two_primaries(clusters):
     ran = run_line("odradek standby promote --force --context east --yes")
 
     assert (ran.code, "there are two primaries" in ran.err) == (0, True), ran
+
+
+def test_both_primaries_report_each_other_after_a_detach_until_one_is_removed(clusters):
+    output_of("standby", "promote", "--detach", "--context", "west", "--yes")
+    wait_until(lambda: status("west")["other_primary_id"], "the warning")
+
+    for context in ("east", "west"):
+        for command in (("standby", "status"), ("cluster", "status"), ("doctor",)):
+            assert "there are two primaries" in output_of(*command, "--context", context)
+    output_of("standby", "remove", status("east")["cluster_id"], "--context", "west", "--yes")
+    assert (status("west")["warnings"], status("west")["watches_predecessor"]) == ([], False)
+
+
+def test_plan_names_what_the_later_point_lacks():
+    times = {"point_ms": 1_000, "point_age_ms": 3_600_000, "later_point_ms": 3_000_000}
+    held_back = StandbyStatus(cluster_id="west", role="standby", **times, incomplete_partitions=("a-0",), incomplete_partitions_count=3)
+    parser = argparse.ArgumentParser()
+    promote.add_arguments(parser)
+
+    offered = promote._plan(held_back, parser.parse_args(["--force"]))
+    chosen = promote._plan(held_back, parser.parse_args(["--force", "--later-point"]))
+
+    assert offered.startswith("This cluster returns to its consistent point")
+    assert "With --later-point" in offered
+    assert chosen.startswith("This cluster returns to its later point")
+    assert all("may lack the last records of a-0 and 2 more partitions" in plan for plan in (offered, chosen))
 
 
 def test_reader_of_a_service_learns_that_a_rejoin_has_removed_its_records(clusters):

@@ -14,7 +14,6 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused, SettingError
 from odradek.broker.node import Node
 from odradek.broker.requests.context import RequestContext
-from odradek.config.broker.own_settings import SUPER_USERS
 from odradek.config.broker.standby_link import StandbyLink
 from odradek.metadata import standby_state as stored
 from odradek.metadata.standby_offsets import point_texts
@@ -23,7 +22,6 @@ from odradek.protocol.messages.describe_configs import DescribeConfigsRequest, D
 from odradek.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse
 from odradek.protocol.standby import Json
 from odradek.security.acl import AclOperation, ResourceKind
-from odradek.security.authorizer import super_users_of
 from odradek.standby.status import standby_status
 
 # FOLLOW tries this many of the primary's servers.
@@ -69,7 +67,7 @@ def _status(node: Node, context: RequestContext) -> Json:
     if node.standby is not None and node.standby.has_unheard_standby:
         status = replace(status, has_unheard_standby=True)
     if node.access is not None and not node.access.can(context, AclOperation.DESCRIBE_CONFIGS, ResourceKind.CLUSTER):
-        status = replace(status, peer_servers="", problem="", warnings=())
+        status = replace(status, peer_servers="", problem="", warnings=(), incomplete_partitions=())
     return status.to_json()
 
 
@@ -114,7 +112,8 @@ async def run_command(node: Node, request: IncrementalAlterConfigsRequest, conte
     _require(node, context, AclOperation.ALTER if is_of_operator else AclOperation.CLUSTER_ACTION)
     if command.get("op") == standby.FOLLOW and not context.is_forwarded:
         command["primary"] = await _fork_of_primary(node, command)
-        command["administrators"] = sorted({*super_users_of(node.settings[SUPER_USERS]), context.principal})
+        # A controller of 0.6.0 requires this key, and never copies the passwords of these users.
+        command["administrators"] = [f"User:{user}" for user in node.open_standby().copies.settings.node_users]
         request = standby.command_request(command, validate_only=request.validate_only)
     response = cast(IncrementalAlterConfigsResponse, await node.controller.request(request, context))
     if is_of_operator:

@@ -16,14 +16,17 @@ POINT_AGE: Final = Metric("odradek_standby_point_age_seconds", (), "The age of t
 LAG: Final = Metric("odradek_standby_lag_records", (), "The records that the primary is known to have after the point.")
 HALTED: Final = Metric("odradek_standby_halted", (), "1 if this standby has stopped following until an operator acts.")
 LEASE_AGE: Final = Metric("odradek_standby_lease_age_seconds", ("standby",), "On a primary: the time since a standby renewed its lease.")
+OTHER_PRIMARY: Final = Metric("odradek_standby_two_primaries", (), "1 if this primary's predecessor or successor also accepts writes.")
 
 
 def standby_families(image: MetadataImage, now_ms: int) -> Iterator[Family]:
     status = standby_status(image, "", now_ms)
-    if status.accepts_writes and not status.standbys and status.promoted_ms is None:
+    if status.accepts_writes and not status.standbys and status.promoted_ms is None and not status.other_primary_id:
         return
     yield ROLE, [((status.role,), 1)]
     yield LEASE_AGE, [((escaped(name),), max(0, now_ms - renewed_ms) / 1_000) for name, renewed_ms in (status.standbys or {}).items()]
+    if status.accepts_writes:
+        yield OTHER_PRIMARY, [((), int(bool(status.other_primary_id)))]
     if status.role == STANDBY:
         yield HAS_POINT, [((), int(status.point_age_ms is not None))]
         yield POINT_AGE, [] if status.point_age_ms is None else [((), status.point_age_ms / 1_000)]

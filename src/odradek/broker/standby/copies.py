@@ -11,14 +11,14 @@ from odradek.base.errors import NodeMustEnd, RequestRefused, SettingError
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.standby.fetcher import PrimaryFetcher
 from odradek.broker.standby.partition_copy import LOG_ERRORS, PartitionCopy
-from odradek.broker.standby.parts import CALL_ERRORS, StandbyParts, reason_of, wait_for_event
+from odradek.broker.standby.parts import CALL_ERRORS, StandbyParts, broker_settings, reason_of, wait_for_event
 from odradek.broker.standby.primary_client import QUICK_TIMEOUT_S, PrimaryClient
 from odradek.broker.standby.roles import ReplicaRoles
 from odradek.broker.standby.saved_records import save_from
 from odradek.config.broker.standby_link import StandbyLink, require_protection
 from odradek.metadata import standby_state as stored
 from odradek.metadata.partition_registration import PartitionRegistration
-from odradek.metadata.standby_offsets import EMPTY_POINT, point_of
+from odradek.metadata.standby_offsets import EMPTY_POINT, chosen_point_broker, point_of
 from odradek.metadata.standby_state import is_restored_standby, standby_state, standby_values
 from odradek.net.peer_client import Address
 from odradek.protocol.messages.metadata import MetadataRequest, MetadataResponse
@@ -36,6 +36,8 @@ LOOKUP_MS_MAX: Final = 5_000
 # connections for a while. The number is prime, because a broker's partition indexes have the number of brokers as their stride.
 CONNECTIONS_MAX: Final = 7
 SPREAD_MS: Final = 60_000
+# Each saved partition waits for several flushes, and a promotion waits for all partitions.
+CONCURRENT_SAVES_MAX: Final = 8
 
 
 @final
@@ -45,6 +47,7 @@ class Copies:
     def __init__(self, parts: StandbyParts) -> None:
         self._parts = parts
         self.roles = ReplicaRoles(parts, self._on_registration)
+        self.settings = broker_settings(parts.configuration.static)
         self._copies: dict[Partition, PartitionCopy] = {}
         self._wake = asyncio.Event()
         self._token = ""
@@ -62,15 +65,24 @@ class Copies:
         self._is_outdated = False
         # The log end offset up to which each leader has saved its records, or why it could not.
         self._saved: dict[Partition, int | str] = {}
+        self._saving_number = 0
 
     def on_metadata_update(self) -> None:
         """Called before the partition registry gets the update. From here on, no response changes a log that is no longer copied."""
         self.roles.on_metadata_update()
         if self._current_terms() != self._terms:
             self.stop()
-        if not standby_state(self._parts.image).is_saving:
-            self._saved.clear()
+        saving_number = standby_state(self._parts.image).saving_number
+        if not self._is_saving or saving_number != self._saving_number:
+            # A save that is in progress keeps the previous dictionary.
+            self._saved, self._saving_number = {}, saving_number
         self._wake.set()
+
+    @property
+    def _is_saving(self) -> bool:
+        """Whether a rejoin or a forced promotion waits for this broker to save records."""
+        state = standby_state(self._parts.image)
+        return state.is_saving or state.saving_number > 0
 
     def _on_registration(self, partition: Partition, registration: PartitionRegistration) -> None:
         is_leader = registration.leader == partition.node_id
@@ -88,7 +100,7 @@ class Copies:
         image = self._parts.image
         state = standby_state(image)
         is_following = state.role == stored.STANDBY and not state.is_halted and not is_restored_standby(image)
-        return (standby_values(image)[stored.LINK], state.lease_id) if is_following and state.lease_id and not state.is_saving else None
+        return (standby_values(image)[stored.LINK], state.lease_id) if is_following and state.lease_id and not self._is_saving else None
 
     def stop(self) -> None:
         """Stop fetching."""
@@ -104,7 +116,7 @@ class Copies:
         """Keep the copies and fetchers in line with both clusters' leaders, until cancelled. Raises NodeMustEnd."""
         while True:
             self._require_protection()
-            if standby_state(self._parts.image).is_saving:
+            if self._is_saving:
                 await self._save_divergent_records()
             elif (terms := self._current_terms()) is not None:
                 self._terms = terms
@@ -215,18 +227,34 @@ class Copies:
         self._is_outdated = True
         self._wake.set()
 
-    # Rejoining
+    # Saving, before a rejoin or a promotion truncates the logs
 
     async def _save_divergent_records(self) -> None:
-        for partition in self._parts.partitions:
-            image, end_offset = self._parts.image, partition.log.staged_end_offset
-            if standby_state(image).is_saving and partition.is_copy and partition.is_leader and self._saved.get(partition) != end_offset:
-                fork = point_of(image, partition.topic_id, partition.index) or EMPTY_POINT
-                try:
-                    await save_from(self._parts, partition, fork.end)
-                    self._saved[partition] = end_offset
-                except LOG_ERRORS as error:
-                    self._saved[partition] = f"its divergent records were not saved: {reason_of(error)}"
+        remaining = iter(list(self._parts.partitions))
+
+        async def save_remaining() -> None:
+            for partition in remaining:
+                await self._save_partition(partition)
+
+        await asyncio.gather(*(save_remaining() for _ in range(CONCURRENT_SAVES_MAX)))
+
+    async def _save_partition(self, partition: Partition) -> None:
+        saved, end_offset = self._saved, partition.log.staged_end_offset
+        if self._is_saving and partition.is_copy and partition.is_leader and saved.get(partition) != end_offset:
+            try:
+                await save_from(self._parts, partition, self._first_divergent_offset(partition))
+                saved[partition] = end_offset
+            except LOG_ERRORS as error:
+                saved[partition] = f"its divergent records were not saved: {reason_of(error)}"
+
+    def _first_divergent_offset(self, partition: Partition) -> int:
+        image = self._parts.image
+        fork = point_of(image, partition.topic_id, partition.index, chosen_point_broker(image)) or EMPTY_POINT
+        if not standby_state(image).is_restored_after_fork:
+            return fork.end
+        # The backup may end before the fork. The records that were written after the restore have a later epoch.
+        later_starts = [start_offset for epoch, start_offset in partition.log.leader_epochs.entries if epoch > fork.epoch]
+        return min([fork.end, *later_starts])
 
     # Progress
 
@@ -241,7 +269,7 @@ class Copies:
             if partition.is_leader or is_saving or is_cleared:
                 progress = self._progress_of(partition, is_cleared=is_cleared)
                 rows.append([partition.topic_id.hex(), partition.index, partition.leader_epoch, *progress])
-        return {"token": self._token, "partitions": rows}
+        return {"token": self._token, "partitions": rows, "settings": self.settings, "saving_number": self._saving_number}
 
     def _progress_of(self, partition: Partition, *, is_cleared: bool) -> ReplicaProgress:
         held, copy, saved = partition.log, self._copies.get(partition), self._saved.get(partition)

@@ -14,26 +14,27 @@ from typing import Final, NamedTuple, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
-from odradek.broker.standby.parts import CALL_ERRORS, StandbyParts, reason_of
+from odradek.broker.standby.parts import CALL_ERRORS, StandbyParts, broker_settings, reason_of
 from odradek.broker.standby.primary_client import PrimaryClient
 from odradek.config.broker.own_settings import STANDBY_LEASE_MS, STANDBY_POINT_INTERVAL_MS
 from odradek.config.broker.remote_settings import REMOTE_LOG_STORAGE_SYSTEM_ENABLE
 from odradek.config.broker.standby_link import StandbyLink
-from odradek.config.topic.followed_defaults import followed_defaults
 from odradek.controller.rebuild import with_records
 from odradek.controller.standby_commands import expired_leases
 from odradek.metadata import standby_state as stored
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.record_codec import MetadataRecord
-from odradek.metadata.standby_state import StandbyState, is_restored_standby, standby_state, standby_values
+from odradek.metadata.standby_offsets import leases_of
+from odradek.metadata.standby_state import OtherPrimary, StandbyState, is_restored_standby, standby_state, standby_values
 from odradek.protocol import standby
-from odradek.protocol.standby import Json
-from odradek.standby import promotion
+from odradek.protocol.standby import Json, StandbyStatus
+from odradek.standby import inherited_defaults, promotion, separate_users
 from odradek.standby.candidates import Candidate
 from odradek.standby.followed_metadata import CannotPlace, OwnCluster
 from odradek.standby.follower import Follower, halting_records, problem_records
 from odradek.standby.progress import Progress
-from odradek.standby.snapshot import Snapshot
+from odradek.standby.snapshot import Snapshot, partition_names
+from odradek.standby.status import lasting_warnings
 
 log = logging.getLogger("odradek.broker.standby")
 
@@ -47,6 +48,10 @@ PATIENCE_MS: Final = 3_000
 WARNING_INTERVAL_MS: Final = 60_000
 RENEWAL_MS_MAX: Final = 10_000
 LEASE_CHECK_MS_MAX: Final = 60_000
+# How often a promoted cluster checks its predecessor's role, and its brokers' static settings.
+WATCH_INTERVAL_S: Final = 5.0
+# A predecessor that has renewed its lease within this time is a standby.
+RENEWED_MS_MAX: Final = 2 * RENEWAL_MS_MAX
 
 
 class Term(NamedTuple):
@@ -58,12 +63,14 @@ class Term(NamedTuple):
     switch_number: int
     is_halted: bool
     link: str | None
+    watched_link: str | None
 
     @classmethod
     def of(cls, image: MetadataImage, controller_epoch: int) -> Term:
         state = standby_state(image)
         is_halted = state.is_halted or is_restored_standby(image)
-        return cls(controller_epoch, state.role, state.request, state.switch_number, is_halted, standby_values(image).get(stored.LINK))
+        link = standby_values(image).get(stored.LINK)
+        return cls(controller_epoch, state.role, state.request, state.switch_number, is_halted, link, stored.watched_link(image))
 
 
 class TermEnded(Exception):
@@ -72,6 +79,10 @@ class TermEnded(Exception):
 
 class NotFinal(Exception):
     """In a planned switch, the primary's logs can still grow."""
+
+
+class PartitionsOffline(Exception):
+    """A snapshot omits partitions of the primary, so it cannot become the consistent point."""
 
 
 @final
@@ -84,8 +95,9 @@ class RoleDriver:
         self._client: PrimaryClient | None = None
         controller_settings, settings = parts.controller.controller.settings, parts.configuration.static
         own = OwnCluster(
+            cluster_id=parts.cluster_id,
             topic_defaults=controller_settings.topic_defaults,
-            log_defaults=followed_defaults(settings),
+            controller=broker_settings(settings),
             has_remote_storage=settings[REMOTE_LOG_STORAGE_SYSTEM_ENABLE],
             has_authorizer=controller_settings.has_authorizer,
         )
@@ -94,6 +106,7 @@ class RoleDriver:
         self._quiet_until_ms = 0
         self._renewed_ms: int | None = None
         self._has_stopped_primary = False
+        self._logged_warnings: list[str] = []
 
     async def run(self) -> None:
         term = self.term
@@ -133,8 +146,9 @@ class RoleDriver:
 
     def _primary(self) -> PrimaryClient:
         if self._client is None:
-            assert self.term.link is not None
-            self._client = PrimaryClient(self._parts, StandbyLink.from_text(self.term.link), lambda: self._state.peer_servers)
+            link = self.term.link or self.term.watched_link
+            assert link is not None
+            self._client = PrimaryClient(self._parts, StandbyLink.from_text(link), lambda: self._state.peer_servers)
         return self._client
 
     async def _command(self, operation: str, primary_id: str, **arguments: object) -> None:
@@ -146,6 +160,13 @@ class RoleDriver:
         if problem and now_ms >= self._quiet_until_ms:
             self._quiet_until_ms = now_ms + WARNING_INTERVAL_MS
             log.warning("standby is not making progress", extra={"reason": problem})
+
+    def _log_new_warnings(self) -> None:
+        warnings = lasting_warnings(self._parts.image, self._parts.cluster_id, self._parts.clock.now_ms())
+        for warning in warnings:
+            if warning not in self._logged_warnings:
+                log.warning("a failover has left something for an operator to resolve", extra={"reason": warning})
+        self._logged_warnings = warnings
 
     async def _reports(self) -> dict[int, Json]:
         """The progress of every broker that responds, by broker id."""
@@ -171,7 +192,8 @@ class RoleDriver:
             progress = await self._take_progress()
             if clock.monotonic_ms() >= due_ms:
                 started_ms = clock.monotonic_ms()
-                failure = await self._try_snapshot(progress)
+                failure = await self._try_snapshot(progress, is_overdue=started_ms - self._advanced_ms > interval_ms + PATIENCE_MS)
+                self._log_new_warnings()
                 pause_ms = min(max(2 * pause_ms, POLL_MS), interval_ms) if failure or not follower.is_waiting else 0
                 due_ms = started_ms + (pause_ms or interval_ms)
             is_overdue = clock.monotonic_ms() - self._advanced_ms > interval_ms + PATIENCE_MS
@@ -201,27 +223,28 @@ class RoleDriver:
                 await self._commit(lambda image: promotion.begin(image, progress, self._parts.clock.now_ms(), is_planned=True))
         return progress
 
-    async def _try_snapshot(self, progress: Progress) -> str:
-        """Return why no snapshot was taken, or "" on success."""
+    async def _try_snapshot(self, progress: Progress, *, is_overdue: bool) -> str:
+        """Return why no complete snapshot was taken, or "" on success."""
         try:
             # The primary keeps its writes until a new point has shown that this standby can catch up.
             if self.term.request == stored.PLANNED and self._follower.recorded is not None and not self._has_stopped_primary:
                 await self._command(standby.STOP, self._state.peer_id, switch=self.term.switch_number)
                 self._has_stopped_primary = True
-            await self._take_snapshot(progress)
+            await self._take_snapshot(progress, seeks_later_point=is_overdue and self._state.has_point and not self.term.request)
         except CALL_ERRORS as error:
             # If the primary has restarted, its services are waiting for a renewal.
             self._renewed_ms = None
             return f"a request to the primary failed: {reason_of(error)}"
-        except (CannotPlace, NotFinal) as error:
+        except (CannotPlace, NotFinal, PartitionsOffline) as error:
             return str(error)
         return ""
 
-    async def _take_snapshot(self, progress: Progress) -> None:
+    async def _take_snapshot(self, progress: Progress, *, seeks_later_point: bool) -> None:
         follower, clock = self._follower, self._parts.clock
         requested_ms, digest = clock.now_ms(), "" if follower.latest is None else follower.latest.digest
         query = {"op": standby.SNAPSHOT, "cluster_id": self._parts.cluster_id, "primary_id": self._state.peer_id, "digest": digest}
-        snapshot = Snapshot.from_json(await self._primary().query(query), follower.latest)
+        response = await self._primary().query({**query, "allow_offline": seeks_later_point})
+        snapshot = Snapshot.from_json(response, follower.latest)
         reason = follower.halting_reason(self._parts.image, snapshot)
         if reason is not None:
             await self._commit(lambda image: halting_records(image, reason))
@@ -235,12 +258,17 @@ class RoleDriver:
             return
         if self._has_stopped_primary and snapshot.final_switch != self.term.switch_number:
             raise NotFinal("the primary has not stopped, or has records that it cannot commit until its ISRs recover")
-        await self._commit(lambda image: follower.on_snapshot(image, Candidate(snapshot, requested_ms, progress.tokens)))
+        candidate = Candidate(snapshot, requested_ms, progress.tokens)
+        await self._commit(lambda image: follower.on_snapshot(image, candidate))
         while await self._commit(follower.creation_records):
             pass
         await self._commit(follower.provisional_records)
+        if seeks_later_point:
+            follower.on_overdue_snapshot(self._parts.image, candidate, progress)
         if not self._has_stopped_primary:
             await self._renew_lease(snapshot)
+        if snapshot.offline:
+            raise PartitionsOffline(f"no broker of the primary leads {partition_names(self._parts.image, snapshot.offline)}")
 
     async def _renew_lease(self, snapshot: Snapshot) -> None:
         now_ms, state = self._parts.clock.monotonic_ms(), self._state
@@ -271,10 +299,7 @@ class RoleDriver:
             reports = await self._reports()
 
             def decide(image: MetadataImage, reports: dict[int, Json] = reports) -> list[MetadataRecord]:
-                progress = Progress.from_json(reports, image)
-                if problem := promotion.obstacle(image, progress):
-                    return problem_records(image, f"the promotion is waiting: {problem}", replaces_halt=True)
-                return promotion.begin(image, progress, self._parts.clock.now_ms(), is_planned=False)
+                return promotion.force(image, Progress.from_json(reports, image), self._parts.clock.now_ms())
 
             await self._commit(decide)
             await asyncio.sleep(POLL_MS / 1000)
@@ -287,24 +312,92 @@ class RoleDriver:
     # A primary
 
     async def _serve_as_primary(self) -> None:
-        """Tell the predecessor of the promotion as soon as it can be reached, and end the leases of standbys that stay away."""
+        await self._commit(inherited_defaults.frozen_records)
+        duties = [self._expire_leases(), self._check_own_settings()]
+        if self.term.link is not None:
+            duties.append(self._stop_predecessor())
+        elif self.term.watched_link is not None:
+            duties.append(self._watch_predecessor())
+        # A predecessor that does not respond must not delay the other duties.
+        tasks = [asyncio.ensure_future(duty) for duty in duties]
+        try:
+            await asyncio.gather(*tasks)
+        finally:
+            for task in tasks:
+                task.cancel()
+
+    async def _expire_leases(self) -> None:
+        """End the leases of standbys that stay away."""
         lease_ms = self._parts.configuration[STANDBY_LEASE_MS]
         # After this cluster was down, its standbys get time to renew.
         check_ms = self._parts.clock.monotonic_ms() + min(lease_ms, LEASE_CHECK_MS_MAX)
         while True:
-            if self.term.link is not None and await self._stop_predecessor():
-                await self._commit(promotion.predecessor_stopped)
-                return
+            self._log_new_warnings()
             if self._parts.clock.monotonic_ms() >= check_ms:
                 check_ms += min(lease_ms // 2, LEASE_CHECK_MS_MAX)
                 if await self._commit(lambda image: expired_leases(image, self._parts.clock.now_ms(), lease_ms)):
                     log.warning("a standby was away for longer than odradek.standby.lease.ms; tombstones are no longer kept for it")
             await asyncio.sleep(RETRY_S)
 
-    async def _stop_predecessor(self) -> bool:
-        try:
-            await self._command(standby.STOP, self._state.predecessor_id, generation=self._state.generation)
-        except CALL_ERRORS as error:
-            log.debug("the former primary has not learned of the promotion", extra={"reason": reason_of(error)})
+    async def _check_own_settings(self) -> None:
+        """Remove the marks that the brokers' static settings make obsolete, until none is left."""
+        while stored.values_under(self._parts.image, stored.INHERITED_DEFAULT) or separate_users.unconfirmed_users(self._parts.image):
+            reports = await self._reports()
+
+            def decide(image: MetadataImage, reports: dict[int, Json] = reports) -> list[MetadataRecord]:
+                settings = Progress.from_json(reports, image).settings
+                records = separate_users.node_user_records(image, {user for broker in settings.values() for user in broker.node_users})
+                if settings and settings.keys() == image.cluster.brokers.keys():
+                    records += inherited_defaults.release_records(image, [broker.defaults for broker in settings.values()])
+                return records
+
+            await self._commit(decide)
+            await asyncio.sleep(WATCH_INTERVAL_S)
+
+    async def _stop_predecessor(self) -> None:
+        """Notify the predecessor of the promotion as soon as it can be reached."""
+        while True:
+            try:
+                await self._command(standby.STOP, self._state.predecessor_id, generation=self._state.generation)
+                is_stopped = True
+                break
+            except CALL_ERRORS as error:
+                if _is_declined(error):
+                    is_stopped = False
+                    break
+                log.debug("the former primary has not learned of the promotion", extra={"reason": reason_of(error)})
+            await asyncio.sleep(RETRY_S)
+        await self._commit(lambda image: promotion.predecessor_answered(image, is_stopped=is_stopped))
+
+    async def _watch_predecessor(self) -> None:
+        """Make both clusters report it whenever the predecessor accepts writes, as it does after a restore or `promote --detach`."""
+        clock, predecessor_id = self._parts.clock, self._state.predecessor_id
+        while True:
+            lease = leases_of(self._parts.image).get(predecessor_id)
+            is_following = lease is not None and lease.is_attached and clock.now_ms() - lease.renewed_ms < RENEWED_MS_MAX
+            try:
+                if not is_following and await self._announce_to(predecessor_id):
+                    await self._commit(lambda _: [OtherPrimary(predecessor_id, clock.now_ms(), is_successor=False).record()])
+                elif (other := stored.other_primary(self._parts.image, clock.now_ms())) is not None and not other.is_successor:
+                    await self._commit(lambda _: [stored.value_record(stored.OTHER_PRIMARY, None)])
+            except CALL_ERRORS as error:
+                log.debug("the former primary did not report its role", extra={"reason": reason_of(error)})
+            await asyncio.sleep(WATCH_INTERVAL_S)
+
+    async def _announce_to(self, predecessor_id: str) -> bool:
+        """Return whether the predecessor accepts writes. If so, it has stored that this cluster does too."""
+        status = StandbyStatus.from_json(await self._primary().query({"op": standby.STATUS}))
+        if status.cluster_id != predecessor_id:
+            self._primary().try_next_server()
+        if status.cluster_id != predecessor_id or not status.accepts_writes:
             return False
+        try:
+            await self._command(standby.ANNOUNCE, predecessor_id, generation=self._state.generation)
+        except RequestRefused as error:
+            # The controller declines if the status was out of date, or if it was promoted later. 0.6.0 returns another error.
+            return not _is_declined(error)
         return True
+
+
+def _is_declined(error: Exception) -> bool:
+    return isinstance(error, RequestRefused) and error.code is ErrorCode.POLICY_VIOLATION

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from odradek.base.clock import Clock
 from odradek.base.error_codes import ErrorCode
-from odradek.base.errors import ProtocolViolation, RequestRefused, SettingError
+from odradek.base.errors import Misuse, ProtocolViolation, RequestRefused, SettingError
 from odradek.broker.background import Background
 from odradek.broker.configs.dynamic import DynamicConfiguration
 from odradek.broker.quorum.broker_peers import BrokerPeers
@@ -21,11 +21,16 @@ from odradek.broker.quorum.controller_driver import ControllerDriver
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
 from odradek.broker.quorum.producer_ids import ProducerIdSource
 from odradek.broker.replicas.registry import PartitionRegistry
+from odradek.config.broker.table import SASL_JAAS_CONFIG
+from odradek.config.settings import Settings
+from odradek.config.topic.followed_defaults import followed_defaults
 from odradek.metadata.image import MetadataImage
 from odradek.net.network import Network
 from odradek.net.readiness import Readiness
 from odradek.protocol.messages.describe_configs import DescribeConfigsResponse
 from odradek.protocol.standby import Json, query_request, query_result
+from odradek.security.jaas import parse_login_module
+from odradek.standby.progress import BrokerSettings
 from odradek.storage.directories.log_directories import LogDirectories
 
 if TYPE_CHECKING:
@@ -76,6 +81,17 @@ class StandbyParts:
             if self.clock.monotonic_ms() > deadline_ms:
                 raise RequestRefused(ErrorCode.REQUEST_TIMED_OUT, f"The metadata of broker {self.node_id} is out of date.")
             await asyncio.sleep(METADATA_POLL_S)
+
+
+def broker_settings(static: Settings) -> BrokerSettings:
+    """What the standby's controller has to know about a node's static settings."""
+    node_users = set()
+    for name, text in static.given.items():
+        if name.endswith(SASL_JAAS_CONFIG.name):
+            # A listener that uses a malformed entry has already failed the start.
+            with suppress(Misuse):
+                node_users.add(parse_login_module(text).options.get("username", ""))
+    return BrokerSettings(followed_defaults(static), sorted(node_users - {""}))
 
 
 async def wait_for_event(event: asyncio.Event, timeout_s: float | None) -> None:

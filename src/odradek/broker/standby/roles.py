@@ -15,10 +15,11 @@ from odradek.base.errors import StorageFailure
 from odradek.base.identifiers import NO_LEADER_EPOCH
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.standby.parts import StandbyParts
+from odradek.broker.standby.saved_records import save_blocking
 from odradek.metadata import standby_state as stored
 from odradek.metadata.partition_registration import PartitionRegistration
 from odradek.metadata.standby_offsets import EMPTY_POINT, PartitionPoint, point_of, point_texts
-from odradek.metadata.standby_state import StandbyState, clearing_key, is_local_topic, standby_state, standby_values
+from odradek.metadata.standby_state import StandbyState, clearing_key, is_local_topic, standby_state, standby_values, unsaved_key
 from odradek.storage.log.log import Log
 
 log = logging.getLogger("odradek.broker.standby")
@@ -80,6 +81,9 @@ class ReplicaRoles:
         if point is None:
             return
         is_from_primary = partition.is_copy or held.leader_epochs.latest_epoch < state.generation
+        is_unsaved = unsaved_key(partition.topic_id, partition.index) in standby_values(self._parts.image)
+        if is_unsaved and is_from_primary and not partition.is_copy:
+            save_blocking(self._parts.logs.filesystem, partition, point.end)
         if is_from_primary and held.configuration.is_compacted and _is_dispensable(partition.node_id, registration):
             # A deposed leader may have fetched the point's offsets after the primary compacted them, and no epoch would show that.
             held.truncate_to(held.high_watermark)

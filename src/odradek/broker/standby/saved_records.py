@@ -1,4 +1,4 @@
-"""Saves the records that a cluster is about to truncate because its primary does not have them.
+"""Saves the records that a cluster is about to truncate because its primary, or the point of its promotion, does not have them.
 
 Each range is one segment file, `divergent/TOPIC-PARTITION/END.EPOCH.TOPIC_ID/FIRST.log` in the replica's log directory. Nothing deletes it.
 A segment that is only in the remote store is saved whole, so its first records can be common to both clusters.
@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from typing import Final
 
-from odradek.base.errors import StorageFailure
+from odradek.base.errors import CorruptRecords, StorageFailure
 from odradek.base.identifiers import uuid_to_text
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.standby.parts import StandbyParts
@@ -20,6 +20,7 @@ from odradek.storage.errors import MovedToRemote, NoRoom, OffsetOutOfRange
 from odradek.storage.files.filesystem import File, FileSystem
 from odradek.storage.files.names import log_directory_name, offset_name, parse_log_directory_name
 from odradek.storage.log.log import Log
+from odradek.storage.segment.log_slice import LogSlice
 from odradek.storage.tiered.store import StoreUnavailable
 
 log = logging.getLogger("odradek.broker.standby")
@@ -46,6 +47,31 @@ async def save_from(parts: StandbyParts, partition: Partition, first_offset: int
         await _save(parts, partition, first_offset, end_offset, _local_pieces(parts, held, first_offset, end_offset))
 
 
+def save_blocking(filesystem: FileSystem, partition: Partition, first_offset: int) -> None:
+    """Like `save_from`, for a replica that has to truncate its local records before it returns to the event loop.
+
+    Raises:
+        StorageFailure: the records were not saved.
+    """
+    held = partition.log
+    held.write_staged()
+    first_offset, end_offset = max(first_offset, held.local_log_start_offset), held.log_end_offset
+    if first_offset >= end_offset:
+        return
+    path = _path_of(partition, first_offset, end_offset)
+    try:
+        file = _start(filesystem, path)
+        if file is None:
+            return
+        for piece in _slices(held, first_offset, end_offset):
+            _admit(partition, piece.size)
+            file.append(piece.read())
+        _finish(filesystem, file, path)
+    except (OSError, CorruptRecords) as error:
+        raise StorageFailure(f"the records after the point of the promotion were not saved: {error}") from error
+    _log_saved(partition, first_offset, end_offset, path)
+
+
 async def _save_remote_segment(parts: StandbyParts, partition: Partition, offset: int) -> int:
     """Save the whole remote segment that has `offset`, and return the offset after it."""
     tiered = parts.tiered()
@@ -63,6 +89,11 @@ async def _save_remote_segment(parts: StandbyParts, partition: Partition, offset
 
 
 async def _local_pieces(parts: StandbyParts, held: Log, offset: int, end_offset: int) -> AsyncIterator[bytes]:
+    for piece in _slices(held, offset, end_offset):
+        yield await asyncio.get_running_loop().run_in_executor(parts.pool, piece.read)
+
+
+def _slices(held: Log, offset: int, end_offset: int) -> Iterator[LogSlice]:
     while offset < end_offset:
         try:
             piece = held.read(offset, READ_BYTES_MAX, upper_bound=end_offset)
@@ -70,23 +101,36 @@ async def _local_pieces(parts: StandbyParts, held: Log, offset: int, end_offset:
             raise StorageFailure("the log has changed") from error
         if piece.size == 0:
             return
-        yield await asyncio.get_running_loop().run_in_executor(parts.pool, piece.read)
+        yield piece
         offset = piece.next_offset
 
 
 async def _save(parts: StandbyParts, partition: Partition, first_offset: int, end_offset: int, pieces: AsyncIterator[bytes]) -> None:
-    held, filesystem, loop = partition.log, parts.logs.filesystem, asyncio.get_running_loop()
-    name = f"{end_offset}.{held.leader_epochs.epoch_for_offset(end_offset - 1)}.{uuid_to_text(partition.topic_id)}"
-    directory = f"{held.directory.rpartition('/')[0]}/{DIRECTORY}/{log_directory_name(partition.topic_partition)}/{name}"
-    path = f"{directory}/{offset_name(first_offset)}{SUFFIX}"
+    filesystem, loop = parts.logs.filesystem, asyncio.get_running_loop()
+    path = _path_of(partition, first_offset, end_offset)
     file = await loop.run_in_executor(parts.pool, _start, filesystem, path)
     if file is None:
         return
     async for piece in pieces:
-        if not partition.admit_write(len(piece)):
-            raise NoRoom("the disk has no space for the divergent records")
+        _admit(partition, len(piece))
         await loop.run_in_executor(parts.pool, file.append, piece)
     await loop.run_in_executor(parts.pool, _finish, filesystem, file, path)
+    _log_saved(partition, first_offset, end_offset, path)
+
+
+def _path_of(partition: Partition, first_offset: int, end_offset: int) -> str:
+    held = partition.log
+    name = f"{end_offset}.{held.leader_epochs.epoch_for_offset(end_offset - 1)}.{uuid_to_text(partition.topic_id)}"
+    directory = f"{held.directory.rpartition('/')[0]}/{DIRECTORY}/{log_directory_name(partition.topic_partition)}/{name}"
+    return f"{directory}/{offset_name(first_offset)}{SUFFIX}"
+
+
+def _admit(partition: Partition, size: int) -> None:
+    if not partition.admit_write(size):
+        raise NoRoom("the disk has no space for the divergent records")
+
+
+def _log_saved(partition: Partition, first_offset: int, end_offset: int, path: str) -> None:
     extra = {"partition": str(partition.topic_partition), "first_offset": first_offset, "end_offset": end_offset, "path": path}
     log.warning("saved records that the primary does not have; they are removed from the log", extra=extra)
 

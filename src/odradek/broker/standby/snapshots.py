@@ -23,7 +23,8 @@ from odradek.metadata.standby_state import history_generation, standby_state
 from odradek.protocol import standby
 from odradek.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsResponse
 from odradek.protocol.standby import Json
-from odradek.standby.readings import Reading, topics_of
+from odradek.standby import inherited_defaults, separate_users
+from odradek.standby.readings import Reading, offline_readings, topics_of
 from odradek.standby.snapshot import EncodedMetadata, copied_partitions, encode_metadata, partition_names
 
 FIRST_HOLD_MS: Final = 10
@@ -37,7 +38,7 @@ class Snapshots:
         self._parts = parts
         self._holds = Holds(parts.partitions)
         self._limit_ms = FIRST_HOLD_MS
-        self._encoded: tuple[Sequence[object], EncodedMetadata] | None = None
+        self._encoded: tuple[Sequence[object], dict[str, str], EncodedMetadata] | None = None
 
     def prepare(self) -> Json:
         self._holds.check_ready()
@@ -56,10 +57,13 @@ class Snapshots:
     async def take(self, query: Json) -> Json:
         """Raises RequestRefused with the reason why there is no snapshot now."""
         self._require_primary(query)
-        readings, switch_numbers = await self._read_all()
+        allows_offline = bool(query.get("allow_offline"))
+        readings, switch_numbers = await self._read_all(allows_offline=allows_offline)
         await self._sync()
         self._require_primary(query)
         image = self._parts.image
+        offline = offline_readings(image) if allows_offline else []
+        readings += offline
         topics = topics_of(image, readings)
         is_final = switch_numbers == {self._switch_number} and all(reading.is_final for reading in readings)
         lease = leases_of(image).get(query["cluster_id"])
@@ -72,6 +76,7 @@ class Snapshots:
             "lease_ms": self._parts.configuration[STANDBY_LEASE_MS],
             "final_switch": self._switch_number if is_final and standby_state(image).peer_id == query["cluster_id"] else 0,
             "topics": {topic_id.hex(): topic for topic_id, topic in topics.items()},
+            "offline": [[reading.topic_id.hex(), reading.partition] for reading in offline],
             "digest": encoded.digest,
             "records": [] if encoded.digest == query["digest"] else encoded.records,
         }
@@ -90,13 +95,14 @@ class Snapshots:
         if query["cluster_id"] == self._parts.cluster_id:
             raise RequestRefused(ErrorCode.POLICY_VIOLATION, "It has the standby's cluster id. Format the standby with another one.")
 
-    async def _read_all(self) -> tuple[list[Reading], set[int]]:
+    async def _read_all(self, *, allows_offline: bool) -> tuple[list[Reading], set[int]]:
         """Return the readings of one instant, and each broker's `_switch_number`."""
         image = self._parts.image
         registrations = copied_partitions(image)
-        if offline := [key for key, registration in registrations.items() if not registration.has_leader]:
+        offline = [key for key, registration in registrations.items() if not registration.has_leader]
+        if offline and not allows_offline:
             raise RequestRefused(ErrorCode.LEADER_NOT_AVAILABLE, f"No broker leads {partition_names(image, offline)}.")
-        others = sorted({registration.leader for registration in registrations.values()} - {self._parts.node_id})
+        others = sorted({registration.leader for registration in registrations.values() if registration.has_leader} - {self._parts.node_id})
         if not others:
             return self._holds.read(), {self._switch_number}
         # This opens the connections, and keeps a broker that is down from causing a hold on the others.
@@ -141,6 +147,7 @@ class Snapshots:
         settings = self._parts.configuration.current
         configs = [values for resource, values in image.configs.by_resource.items() if not stored.is_state_resource(resource)]
         sources = [settings, image.topics, image.features, image.acls, image.scram, image.client_quotas, image.delegation_tokens, *configs]
-        if self._encoded is None or list(map(id, self._encoded[0])) != list(map(id, sources)):
-            self._encoded = (sources, encode_metadata(image, followed_defaults(settings)))
-        return self._encoded[1]
+        marks = inherited_defaults.snapshot_marks(image) | separate_users.snapshot_marks(image)
+        if self._encoded is None or list(map(id, self._encoded[0])) != list(map(id, sources)) or self._encoded[1] != marks:
+            self._encoded = (sources, marks, encode_metadata(image, followed_defaults(settings), marks))
+        return self._encoded[2]

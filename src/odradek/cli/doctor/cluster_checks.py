@@ -64,6 +64,8 @@ async def check_cluster(admin: AdminClient, listing: ClusterListing) -> AsyncIte
     for finding in missing.values():
         yield finding
     status = await optional_status(Questions(admin.requester, PROMPT_S_MAX), min(cluster.brokers)) if cluster.brokers else None
+    for warning in () if status is None else status.warnings:
+        yield Finding(warning, "`odradek standby status` shows this cluster's role", is_warning=True)
     if status is not None and not status.accepts_writes:
         what = f"this cluster's role is {status.role}, so it rejects writes and has no group coordinators"
         yield Finding(what, "connect applications to the primary; `odradek standby status` has the details", is_warning=True)

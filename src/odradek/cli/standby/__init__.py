@@ -31,7 +31,7 @@ COMMAND: Final = Entry(
             ),
         ),
         "saved": Entry(
-            "list the divergent records that a rejoin has saved",
+            "list the divergent records that a rejoin or a promotion has saved",
             "odradek.cli.standby.saved",
             examples=("odradek standby saved", "odradek standby saved --context east -o json"),
         ),

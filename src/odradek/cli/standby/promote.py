@@ -18,29 +18,45 @@ from odradek.cli.output.table import JSON
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.standby.role import required_status, wait_for
 from odradek.cli.standby.status import halted
-from odradek.cli.standby.status_text import is_predecessor_running, peer_text
+from odradek.cli.standby.status_text import incomplete_text, is_predecessor_running, peer_text
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.errors import ClientError
 from odradek.protocol.standby import StandbyStatus
 
 _PLANNED_HELP: Final = "repeat the command, perhaps with a longer --timeout. If the primary is lost, add --force"
-_CANCEL_HELP: Final = "the standby keeps trying. `odradek standby promote --force` makes either cluster accept writes without the other"
+_CANCEL_HELP: Final = (
+    "the standby keeps trying. To resume the primary's writes without it, run `odradek standby promote --force` on the primary"
+)
 _FORCED_HELP: Final = "the promotion continues. Repeat the command to wait, and check `odradek cluster status`"
+# A standby whose point is younger has just had a response from its primary.
+_RECENT_POINT_MS: Final = 10_000
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     how = parser.add_mutually_exclusive_group()
-    how.add_argument("--force", action="store_true", help="the primary is lost: return to the consistent point, and lose what came later")
+    how.add_argument(
+        "--force", action="store_true", help="the primary is lost: return to the consistent point, and stop the primary if it runs"
+    )
     how.add_argument("--detach", action="store_true", help="like --force, but the primary keeps running, as in a drill")
     how.add_argument("--cancel", action="store_true", help="cancel a promotion that is waiting, and resume the primary's writes")
     parser.add_argument("--allow-inconsistent", action="store_true", help="with --force: accept a standby that has no point yet")
+    parser.add_argument(
+        "--later-point", action="store_true", help="with --force: use the later point, which may lack some partitions' records"
+    )
+    parser.add_argument("--discard-unsaved", action="store_true", help="with --force: do not save the records after the point in files")
     add_cluster_arguments(parser)
     add_change_arguments(parser)
 
 
 def run(options: argparse.Namespace) -> int:
-    if options.allow_inconsistent and not (options.force or options.detach):
-        raise CommandFailed("--allow-inconsistent applies only to --force and --detach", code=ExitCode.WRONG_USAGE)
+    forced_options = {
+        "--allow-inconsistent": options.allow_inconsistent,
+        "--later-point": options.later_point,
+        "--discard-unsaved": options.discard_unsaved,
+    }
+    for name, is_given in forced_options.items():
+        if is_given and not (options.force or options.detach):
+            raise CommandFailed(f"{name} applies only to --force and --detach", code=ExitCode.WRONG_USAGE)
     return change(options, lambda admin: (_cancel if options.cancel else _promote)(admin, options))
 
 
@@ -56,6 +72,8 @@ async def _promote(admin: AdminClient, options: argparse.Namespace) -> Report:
         return Report(notes=[plan, "dry run: nothing was changed"])
     if not is_wanted(options, f"{plan}\nPromote this cluster?"):
         return not_wanted()
+    if options.yes and is_forced and before.role == "standby" and options.output != JSON:
+        print(plan, file=sys.stderr)
     if before.request == "cancel" and not is_forced:
         await _until_cancelled(admin, options.timeout)
     try:
@@ -76,14 +94,22 @@ async def _promote(admin: AdminClient, options: argparse.Namespace) -> Report:
 
 async def _carry_out(admin: AdminClient, options: argparse.Namespace) -> StandbyStatus:
     is_forced = options.force or options.detach
-    await admin.standby.promote(force=is_forced, detach=options.detach, allow_inconsistent=options.allow_inconsistent)
+    await admin.standby.promote(
+        force=is_forced,
+        detach=options.detach,
+        allow_inconsistent=options.allow_inconsistent,
+        later_point=options.later_point,
+        discard_unsaved=options.discard_unsaved,
+    )
     has_started = False
 
     def is_done(status: StandbyStatus) -> bool:
         nonlocal has_started
         if status.role == "standby":
             if status.is_halted and status.request != "forced":
-                raise CommandFailed("the planned switch cannot finish", why=status.problem, help_line="add --force to return to the point")
+                raise CommandFailed(
+                    "the planned switch cannot finish", why=status.problem, help_line="`odradek standby status` shows the choices"
+                )
             if status.request == "cancel" or (has_started and not status.request):
                 raise CommandFailed("the promotion was cancelled", why=status.problem or None)
             has_started |= bool(status.request)
@@ -124,6 +150,17 @@ def _plan(status: StandbyStatus, options: argparse.Namespace) -> str:
         if status.is_halted:
             raise halted(status)
         return f"The primary, {peer_text(status)}, becomes read-only. This cluster copies the remaining records, and takes over."
+    return " ".join(filter(None, (_point_plan(status, options), _primary_plan(status, options))))
+
+
+def _point_plan(status: StandbyStatus, options: argparse.Namespace) -> str:
+    """Which records a forced promotion keeps."""
+    if options.later_point and status.later_point_ms is None:
+        raise CommandFailed(
+            "this standby has no later point",
+            why="it records one only while some partitions hold its consistent point back",
+            help_line="omit --later-point",
+        )
     if status.point_ms is None or status.point_age_ms is None:
         if not options.allow_inconsistent:
             raise CommandFailed(
@@ -132,10 +169,33 @@ def _plan(status: StandbyStatus, options: argparse.Namespace) -> str:
                 help_line="add --allow-inconsistent to promote it anyway",
             )
         return "This cluster has no consistent point, and takes over with the records that it has."
+    fate = "discarded" if options.discard_unsaved else "saved in files"
+    loss = f"It loses what the primary has accepted since. The later records that it has copied are {fate}."
+    point = f"consistent point of {time_text(status.point_ms)}, which is {age_text(status.point_age_ms)} old"
+    if status.later_point_ms is None:
+        return f"This cluster returns to its {point}. {loss}"
+    later_age = age_text(max(0, status.point_ms + status.point_age_ms - status.later_point_ms))
+    later = f"later point of {time_text(status.later_point_ms)}, which is {later_age} old and {incomplete_text(status)}"
+    if not options.later_point:
+        return f"This cluster returns to its {point}. {loss} With --later-point, it would return to its {later}."
     return (
-        f"This cluster returns to its consistent point of {time_text(status.point_ms)}, which is {age_text(status.point_age_ms)} old. "
-        "It loses what the primary has accepted since."
+        f"This cluster returns to its {later}. Transactions and committed offsets that involve those partitions can be incomplete. "
+        f"Settings, users, ACLs and deleted topics return to the {point}. {loss}"
     )
+
+
+def _primary_plan(status: StandbyStatus, options: argparse.Namespace) -> str:
+    """What a forced promotion does to the primary."""
+    if not status.peer_id:
+        return ""
+    if options.detach or status.is_halted:
+        return f"The primary, {peer_text(status)}, is not stopped. If it runs, both clusters accept writes."
+    plan = f"The primary, {peer_text(status)}, becomes read-only as soon as this cluster reaches it; --detach would leave it running."
+    if status.point_ms is not None and status.point_age_ms is not None:
+        silent_ms = status.point_ms + status.point_age_ms - (status.later_point_ms or status.point_ms)
+        if silent_ms < _RECENT_POINT_MS:
+            plan += f" It responded {age_text(max(0, silent_ms))} ago, so it may be healthy."
+    return plan
 
 
 def _two_primaries(stopped: StandbyStatus) -> str:
@@ -145,6 +205,8 @@ def _two_primaries(stopped: StandbyStatus) -> str:
 def _step(status: StandbyStatus) -> str:
     if status.role != "standby":
         return "starting a new history"
+    if status.unsaved_partitions_count:
+        return f"saving the records after the point, with {status.unsaved_partitions_count:,} partitions left"
     if status.request != "planned":
         return "checking that the brokers have the point"
     return f"copying the last {status.lag_records:,} records" if status.lag_records else "stopping the primary's writes"
@@ -157,9 +219,16 @@ def _outcome(status: StandbyStatus, options: argparse.Namespace) -> Report:
         result = "no record was lost"
     elif status.point_ms is None or status.point_age_ms is None:
         result = "it had no consistent point"
+    elif status.later_point_ms is not None:
+        age = age_text(status.point_age_ms)
+        result = f"it returned to the later point of {time_text(status.point_ms)}, which was {age} old and {incomplete_text(status)}"
     else:
         result = f"it returned to the consistent point of {time_text(status.point_ms)}, which was {age_text(status.point_age_ms)} old"
     notes = [f"warning: {warning}" for warning in status.warnings]
+    if status.saved_records_count:
+        notes.append(f"It has saved the {status.saved_records_count:,} records after the point. `odradek standby saved` lists the files.")
+    if status.later_point_ms is not None:
+        notes.append("A transaction in those partitions may have lost its marker. Check with `odradek transaction find-hanging`.")
     if is_predecessor_running(status):
         notes.append(f"The old primary at {status.peer_servers} becomes read-only as soon as this cluster can reach it.")
     if status.was_planned or status.is_predecessor_stopped or is_predecessor_running(status):

@@ -17,6 +17,7 @@ from odradek.cli.standby.role import required_status, wait_for
 from odradek.cli.standby.saved import saved_report
 from odradek.cli.standby.status import copying_step, halted
 from odradek.client.admin.admin_client import AdminClient
+from odradek.client.errors import CredentialsRejected
 from odradek.protocol.standby import StandbyStatus
 
 
@@ -38,6 +39,8 @@ def run(options: argparse.Namespace) -> int:
             plan = f"This standby follows {link.servers} with the credentials of context {options.primary}."
         else:
             plan = f"Cluster {own.cluster_id} becomes a read-only standby of cluster {primary.cluster_id} at {link.servers}."
+        if own.accepts_writes:
+            plan += " It is a primary now, and will reject the writes of its clients."
         if not is_following or own.is_halted:
             plan += " The records that only this cluster has are moved from its topics to files."
         await admin.standby.follow(link.servers, link.settings, is_dry_run=True)
@@ -45,10 +48,19 @@ def run(options: argparse.Namespace) -> int:
             return Report(notes=[plan, "dry run: nothing was changed"])
         if not is_wanted(options, f"{plan}\nRejoin?"):
             return not_wanted()
+        # This connects to every broker while the command's password is still valid. The rejoin can replace it with the primary's.
+        await saved_report(admin, options.output)
         await admin.standby.follow(link.servers, link.settings)
         help_line = "the rejoin continues. Repeat the command to wait, or watch `odradek standby status`"
-        status = await wait_for(admin, _has_point, copying_step, stall_ms=options.timeout, unfinished_help=help_line)
-        return await _outcome(admin, status, options.output)
+        try:
+            status = await wait_for(admin, _has_point, copying_step, stall_ms=options.timeout, unfinished_help=help_line)
+            return await _outcome(admin, status, options.output)
+        except CredentialsRejected as error:
+            raise CommandFailed(
+                "the rejoin continues, but this cluster no longer accepts the command's password",
+                why="it has copied the primary's users and passwords",
+                help_line="save this cluster's context with the password that the primary has, and repeat the command",
+            ) from error
 
     return change(options, rejoin)
 

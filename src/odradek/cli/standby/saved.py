@@ -1,4 +1,4 @@
-"""`odradek standby saved`: lists the files with the divergent records that a rejoin has removed from the topics."""
+"""`odradek standby saved`: lists the files with the divergent records that a rejoin or a promotion has removed from the topics."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ async def saved_report(admin: AdminClient, output: str) -> Report:
     note = "Read a file on its broker's machine with `odradek log dump PATH`, and delete it when you no longer need it."
     # A path is useless if it is shortened, so the table is not fitted to the terminal.
     return Report(
-        ["the divergent records of all rejoins so far are saved in these files:", *table_lines(_COLUMNS, rows)],
+        ["the divergent records of all rejoins and promotions so far are saved in these files:", *table_lines(_COLUMNS, rows)],
         failures,
         len(outcomes.done),
         [note],

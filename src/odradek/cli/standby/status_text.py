@@ -46,8 +46,19 @@ def _read_only_lines(status: StandbyStatus) -> Iterator[str]:
         yield f"consistent point: none yet, while {'rejoining' if status.is_rejoining else 'copying'}   {lag}"
     else:
         yield f"consistent point: {age_text(status.point_age_ms)} old, from {time_text(status.point_ms)}   {lag}"
+    if status.later_point_ms is not None:
+        yield f"later point: from {time_text(status.later_point_ms)}; it {incomplete_text(status)}"
     if status.request:
         yield f"in progress: {_REQUESTS.get(status.request, status.request)}"
+
+
+def incomplete_text(status: StandbyStatus) -> str:
+    """What the later point lacks. A user without DESCRIBE_CONFIGS on the cluster gets only the number of partitions."""
+    names = ", ".join(status.incomplete_partitions)
+    unnamed_count = status.incomplete_partitions_count - len(status.incomplete_partitions)
+    if unnamed_count:
+        names = f"{names} and {unnamed_count:,} more partitions" if names else f"{unnamed_count:,} partitions"
+    return f"may lack the last records of {names}"
 
 
 def peer_text(status: StandbyStatus) -> str:

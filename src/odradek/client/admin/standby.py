@@ -44,15 +44,25 @@ class Standby:
             raise
         return StandbyStatus.from_json(result)
 
-    async def promote(self, *, force: bool = False, detach: bool = False, allow_inconsistent: bool = False) -> None:
+    async def promote(
+        self,
+        *,
+        force: bool = False,
+        detach: bool = False,
+        allow_inconsistent: bool = False,
+        later_point: bool = False,
+        discard_unsaved: bool = False,
+    ) -> None:
         """Start a planned switch, which stops the primary and loses nothing. On a primary, this changes nothing.
 
         `force` returns to the consistent point without waiting for the primary. `detach` does the same, and never stops the primary.
-        `allow_inconsistent` accepts a standby that has no point yet.
+        `allow_inconsistent` accepts a standby that has no point yet. `later_point` returns to the status's `later_point_ms` instead.
+        The records after the point are first saved in files, unless `discard_unsaved` is set.
 
         >>> await admin.standby.promote()
         """
-        await self._send({"op": standby.PROMOTE, "force": force, "detach": detach, "allow_inconsistent": allow_inconsistent})
+        command = {"op": standby.PROMOTE, "force": force, "detach": detach, "allow_inconsistent": allow_inconsistent}
+        await self._send({**command, "later_point": later_point, "discard_unsaved": discard_unsaved})
 
     async def cancel_promotion(self) -> None:
         """Cancel a promotion that is still waiting, so that the primary accepts writes again.
@@ -76,7 +86,7 @@ class Standby:
         await self._send({"op": standby.REMOVE, "cluster_id": cluster_id}, is_dry_run=is_dry_run)
 
     async def saved(self, broker_ids: Collection[int]) -> Outcomes[int, list[SavedRecords]]:
-        """The divergent records that each broker saved when the cluster rejoined.
+        """The divergent records that each broker saved when the cluster rejoined or was promoted.
 
         >>> saved = (await admin.standby.saved([1])).all()
         """

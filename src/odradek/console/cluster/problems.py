@@ -67,7 +67,8 @@ def _standby(sample: Sample) -> Iterator[Problem]:
         detail = f"A promotion now would lose everything that the primary has accepted since. {status.problem}".strip()
         yield Problem("bad", f"The consistent point is {duration(status.point_age_ms)} old", detail, command)
     for warning in status.warnings:
-        yield Problem("warn", "This cluster differs from its primary", warning, command)
+        title = "A failover has left something to resolve" if status.accepts_writes else "This cluster differs from its primary"
+        yield Problem("warn", title, warning, command)
 
 
 def _brokers(sample: Sample) -> Iterator[Problem]:
