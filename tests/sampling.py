@@ -16,12 +16,11 @@ ODRADEK_SEED overrides the seed. A test's input depends only on that seed and on
 from __future__ import annotations
 
 import hashlib
-import math
 import os
 import random
 import subprocess
-from collections import defaultdict
-from collections.abc import Collection, Sequence
+from collections import Counter
+from collections.abc import Sequence
 from datetime import UTC, date, datetime
 from pathlib import Path
 from typing import Final
@@ -150,22 +149,24 @@ def selected(items: Sequence[pytest.Item], rotation: str | None) -> set[str]:
 
 
 def _drawn(items: Sequence[pytest.Item], turn: int) -> set[str]:
-    tests: defaultdict[tuple[str, int, int], set[str]] = defaultdict(set)
-    files: defaultdict[int, defaultdict[str, set[str]]] = defaultdict(lambda: defaultdict(set))
+    """A test's turns depend only on its name, so a new test displaces no other. The cases of one function take turns in their order."""
+    drawn = set()
+    case_counts: Counter[str] = Counter()
     for item in items:
         # The path is relative, so that the sample does not depend on where the checkout is.
         path = item.nodeid.partition("::")[0]
+        function = item.nodeid.partition("[")[0]
+        case_index = case_counts[function]
+        case_counts[function] += 1
         file_one_in = _one_in(item, FILES_MARK, SLOW_FILES_ONE_IN if path in SLOW_FILES else 1)
-        files[file_one_in][path].add(item.nodeid)
         # The chances of both draws multiply.
         test_one_in = min(_one_in(item, MARK, 1), ONE_IN_MAX // file_one_in)
-        tests[path, file_one_in, test_one_in].add(item.nodeid)
-    omitted = set()
-    for (_, file_one_in, test_one_in), names in tests.items():
+        has_file = (_hash_of(path) + turn) % file_one_in == 0
         # A file's tests advance by one turn each time that the file runs.
-        omitted.update(left_out(names, test_one_in, turn // file_one_in))
-    omitted |= {name for one_in, by_path in files.items() for path in left_out(by_path, one_in, turn) for name in by_path[path]}
-    return {item.nodeid for item in items} - omitted
+        has_test = (_hash_of(function) + case_index + turn // file_one_in) % test_one_in == 0
+        if has_file and has_test:
+            drawn.add(item.nodeid)
+    return drawn
 
 
 def _one_in(item: pytest.Item, mark_name: str, default: int) -> int:
@@ -187,14 +188,3 @@ def summary(config: pytest.Config) -> str:
         "  kill and upgrade tests, and those that need Java, Go, Node.js, a database or a browser.\n"
         "  `make test SAMPLE=fixed` runs them as CI does, with a sample of the slow tests; SAMPLE=all runs every test."
     )
-
-
-def left_out(names: Collection[str], one_in: int, turn: int) -> Sequence[str]:
-    """All but one in so many; at least one stays.
-
-    The names have a fixed order, and each turn keeps the next part of it. So a new test displaces only a few others.
-    """
-    ordered = sorted(names, key=_hash_of)
-    start = turn % one_in * len(ordered) // one_in
-    kept_count = math.ceil(len(ordered) / one_in)
-    return ordered[:start] + ordered[start + kept_count :]

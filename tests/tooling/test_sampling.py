@@ -10,39 +10,30 @@ from types import SimpleNamespace
 import pytest
 from hypothesis import given, strategies
 
-from tests.sampling import FIXED, QUICK_SELECTION, SEED_VARIABLE, SLOW_FILES, Selection, left_out, rotation_of, selected
+from tests.sampling import FIXED, QUICK_SELECTION, SEED_VARIABLE, SLOW_FILES, Selection, rotation_of, selected
 
 NAMES = [f"tests/test_kills.py::test_{number}" for number in range(10)]
 
 
-@pytest.mark.parametrize(("one_in", "kept_count"), [(1, 10), (2, 5), (3, 4), (10, 1), (100, 1)])
-def test_one_in_so_many_stays_and_never_none(one_in: int, kept_count: int) -> None:
-    gone = left_out(NAMES, one_in, 739_985)
-
-    assert len(set(NAMES) - set(gone)) == kept_count
-
-
-def test_all_workers_of_a_run_leave_out_the_same_whatever_the_order() -> None:
-    assert left_out(NAMES, 3, 7) == left_out(NAMES[::-1], 3, 7)
-
-
-@pytest.mark.parametrize("one_in", range(1, 6))
-def test_consecutive_turns_keep_every_name(one_in):
-    for count in range(1, len(NAMES) + 1):
-        names = set(NAMES[:count])
-        assert {name for turn in range(7, 7 + one_in) for name in names - set(left_out(names, one_in, turn))} == names
-
-
-def test_new_test_displaces_at_most_two_others():
-    names = {f"test_{number}" for number in range(100)}
-    for turn in range(4):
-        kept = names - set(left_out(names, 4, turn))
-        for number in range(50):
-            assert len(kept.intersection(left_out({*names, f"test_new_{number}"}, 4, turn))) <= 2
-
-
 def item(name, *marks):
     return SimpleNamespace(nodeid=name, get_closest_marker={mark.name: mark for mark in marks}.get)
+
+
+@pytest.mark.parametrize("mark", [pytest.mark.sampled(one_in=3), pytest.mark.sampled_files(one_in=3)])
+def test_new_tests_displace_no_test_of_the_day(mark):
+    before = [item(f"tests/test_{file}.py::test_{number}[1]", mark) for file in range(3) for number in range(2)]
+    new_cases = [item(test.nodeid.replace("[1]", "[2]"), mark) for test in before]
+    new_tests = [item(f"tests/test_{file}.py::test_new", mark) for file in range(5)]
+
+    for day in range(1, 6):
+        date = f"2027-01-0{day}"
+        assert selected(before, date) <= selected([*new_tests, *before, *new_cases], date)
+
+
+def test_each_day_has_an_equal_share_of_the_cases_of_a_function():
+    cases = [item(f"tests/test_recipes.py::test_engine[{number}]", pytest.mark.sampled(one_in=4)) for number in range(8)]
+
+    assert {len(selected(cases, f"2027-01-0{day}")) for day in range(1, 6)} == {2}
 
 
 def test_every_sample_includes_the_quick_selection_and_the_kill_tests():
@@ -54,8 +45,8 @@ def test_every_sample_includes_the_quick_selection_and_the_kill_tests():
     assert selected(items, None) == {one.nodeid for one in quick}
     for seed in range(20):
         omitted = {one.nodeid for one in items} - selected(items, str(seed))
-        assert len(omitted) == 6
-        assert omitted < {one.nodeid for one in files}
+        assert omitted
+        assert omitted <= {one.nodeid for one in files}
 
 
 @pytest.mark.parametrize(("file_one_in", "test_one_in"), [(4, 3), (2, 2), (1, 5), (5, 1)])
@@ -65,7 +56,7 @@ def test_any_five_consecutive_dates_run_every_slow_test(file_one_in, test_one_in
     items += [item(f"{path}::test") for path in sorted(SLOW_FILES)[:4]]
     samples = [selected(items, f"2027-01-{day:02}") for day in range(1, 26)]
 
-    assert max(map(len, samples)) < len(items) / 2
+    assert max(map(len, samples)) < len(items)
     for first in range(20):
         assert set().union(*samples[first : first + 5]) == {test.nodeid for test in items}
 
