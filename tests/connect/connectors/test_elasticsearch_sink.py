@@ -141,7 +141,7 @@ def test_documents_are_judged_one_by_one_when_the_cluster_refuses_some() -> None
 
 
 def test_malformed_documents_are_left_out_when_that_is_wanted() -> None:
-    answers = [Answer(200, VERSION), Answer(200), bulk_answer((400, "document_parsing_exception"), (400, "routing_missing_exception"))]
+    answers = [Answer(200, VERSION), Answer(200), bulk_answer((400, "document_parsing_exception"), (400, "document_missing_exception"))]
     run, _ = index({"behavior.on.malformed.documents": "warn", **PLAIN}, {"a": 1}, {"a": 2}, server=ScriptedServer(cluster, faults=answers))
     assert [one.value for one, _ in run.reported] == [{"a": 2}]
 

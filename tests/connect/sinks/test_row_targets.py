@@ -22,7 +22,7 @@ from odradek.connect.connectors.http_sink import HttpSink
 from odradek.connect.connectors.iceberg_sink import IcebergSink
 from odradek.connect.connectors.redis.sink import RedisSink
 from odradek.connect.connectors.targets.key_text import KeyText, StrayKey
-from odradek.connect.plugin.errors import RetriableError
+from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.row_target import CannotAlter, StoredCopy
 from odradek.connect.plugin.settings import settings_from
 from tests.connect import clickhouse_engine
@@ -360,6 +360,24 @@ def test_an_index_gets_the_field_limit_that_its_columns_need(search_url):
         async with opened(search_url) as target:
             await target.create(wide, "first")
             assert await migrate(target, wide, replace(wide, columns=wide.columns + added), [], added=added)
+
+    asyncio.run(play())
+
+
+def test_search_target_skips_no_change_while_its_alias_has_two_indexes(search_url):
+    table = table_of(("id",), id=INT)
+    url, restored = search_url.replace("opensearch", "http"), f"{search_url.replace('opensearch', 'http')}/restored-{table.name}"
+
+    async def play():
+        async with opened(search_url) as target:
+            await target.create(table, "first")
+            aliases = httpx.get(f"{url}/{table.name}/_alias", timeout=60).json()[str(table.name)]
+            httpx.put(restored, json=aliases, timeout=60).raise_for_status()
+            with pytest.raises(ConnectError, match="Remove the alias from the other indexes"):
+                await apply(target, table, [(1,)])
+            httpx.delete(restored, timeout=60).raise_for_status()
+            assert await apply(target, table, [(1,)]) == []
+            await assert_has(target, table, [(1,)])
 
     asyncio.run(play())
 

@@ -2,12 +2,16 @@
 
 Rows for a user's table are JSON, because the server can parse that into any column type. A copy's own table gets Native blocks, which
 have the exact bits. The methods raise RetriableError while the server is unreachable or busy, and ConnectError if it rejects a request.
+
+Status 200 does not confirm a write, because the server can send it before the statement ends. A later error is in a header or in the body.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
+from functools import partial
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final, final
 from urllib.parse import urlencode
 
@@ -22,8 +26,15 @@ if TYPE_CHECKING:
 
 # An asynchronous insert is not deduplicated, and may be acknowledged before it is written.
 SYNCHRONOUS: Final = {"async_insert": "0"}
-# Errors in a row that ClickHouse can return with status 500: values that cannot be parsed or converted, and violated constraints.
-_ROW_ERROR: Final = re.compile(rb"Code: (?:25|69|70|130|131|349|407|467|469|675|676|691)\.")
+# The codes of values that cannot be parsed or converted, and of violated constraints.
+_ROW_CODES: Final = frozenset({6, 25, 26, 27, 38, 41, 53, 69, 70, 72, 117, 130, 131, 321, 349, 376, 407, 441, 467, 469, 675, 676, 691})
+# It is a row's fault only if the message names the row.
+_BAD_ARGUMENTS: Final = 36
+_IN_ROW: Final = b"(at row "
+_IN_SETTING: Final = b"for setting '"
+_CODE_HEADER: Final = "x-clickhouse-exception-code"
+_CODE_IN_BODY: Final = re.compile(rb"Code: (\d+)[.,] ")
+_FIRST_WORD: Final = re.compile(rb"\s*(\w*)")
 _IN_VIEW: Final = b"while pushing to view"
 
 
@@ -42,16 +53,22 @@ class ClickHouseWriter:
             headers={"X-ClickHouse-User": settings.username, "X-ClickHouse-Key": str.__str__(settings.password or "")},
             tls=tls_of(settings, settings.stores, [settings.url]),
             busy=BUSY | {408, 500},
-            is_final=lambda response: _ROW_ERROR.match(response.content) is not None,
+            is_final=_is_row_error,
         )
 
     async def aclose(self) -> None:
         await self._server.close()
 
     async def execute(self, statement: str, options: Mapping[str, str], body: bytes) -> Response:
-        """The body continues the statement. The caller checks the status."""
+        """The body continues the statement. The caller checks the status, which is 500 for a statement that has failed late."""
+        first_word = _FIRST_WORD.match(statement.encode() or body)
+        verb = first_word[1].upper() if first_word else b""
+        parameters = {"query": statement, **options}
+        if verb == b"SELECT":
+            # A row can contain the text of an error, so the server must report errors before it sends rows.
+            parameters["wait_end_of_query"] = "1"
         try:
-            return await self._server.ask("POST", f"/?{urlencode({'query': statement, **options})}", body)
+            return await self._server.ask("POST", f"/?{urlencode(parameters)}", body, has_failed=partial(_has_failed_late, verb))
         except ServerUnreachable as error:
             raise RetriableError(str(error)) from error
 
@@ -80,12 +97,40 @@ class ClickHouseWriter:
         if response.status < 300:
             return None
         reason = f"HTTP status {response.status} {response.shown}"
-        if response.status < 400 or response.status in (401, 403, 404):
-            raise ConnectError(f"ClickHouse rejected the request: {reason}")
         if _IN_VIEW in response.content:
             # The halves of a split insert would have other tokens, and so duplicate these rows.
             raise ConnectError(f"a materialized view of {table} failed, and the table may have the rows already: {reason}")
+        is_too_large = response.status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE and _error_code(response) is None
+        if not (_is_row_error(response) or is_too_large):
+            raise ConnectError(f"ClickHouse rejected the request: {reason}")
         return RefusedRows(reason)
+
+
+def _has_failed_late(verb: bytes, response: Response) -> bool:
+    """Whether a statement that starts with `verb` has failed despite a successful status."""
+    if response.headers.get(_CODE_HEADER, "0") != "0":
+        return True
+    if verb == b"INSERT":
+        # A successful insert has no output.
+        return bool(response.content.strip())
+    return verb != b"SELECT" and _CODE_IN_BODY.search(response.content) is not None
+
+
+def _error_code(response: Response) -> int | None:
+    """None if the error is not from ClickHouse, but from a proxy."""
+    header = response.headers.get(_CODE_HEADER, "")
+    if header.isdecimal():
+        return int(header)
+    found = _CODE_IN_BODY.search(response.content)
+    return None if found is None else int(found[1])
+
+
+def _is_row_error(response: Response) -> bool:
+    code = _error_code(response)
+    if code == _BAD_ARGUMENTS:
+        return _IN_ROW in response.content
+    # An invalid value of a setting has the same codes.
+    return code in _ROW_CODES and _IN_SETTING not in response.content
 
 
 def _line(row: Mapping[str, Any]) -> bytes:

@@ -176,9 +176,18 @@ class HttpServer:
         await self._client.aclose()
 
     async def ask(
-        self, method: str, path: str, body: bytes | None = None, *, headers: Mapping[str, str] | None = None, retries: int | None = None
+        self,
+        method: str,
+        path: str,
+        body: bytes | None = None,
+        *,
+        headers: Mapping[str, str] | None = None,
+        retries: int | None = None,
+        has_failed: Callable[[Response], bool] = lambda _: False,
     ) -> Response:
         """Send a request and return the response. The statuses in `busy` are retried, unless `is_final` accepts the response.
+
+        `has_failed` recognizes a failure that the server reports after a successful status. Such a response gets the status 500.
 
         Raises:
             ServerUnreachable: the server was still unreachable or busy after all retries.
@@ -201,6 +210,8 @@ class HttpServer:
                     self._addresses.append(self._addresses.pop(0))
                     continue
                 response = Response(found.status_code, found.content, found.headers)
+                if response.status < 300 and has_failed(response):
+                    response = Response(500, found.content, found.headers)
                 if response.status not in self._busy or self._is_final(response):
                     return response
                 told, status = f"{address}: HTTP status {response.status} {response.shown}", response.status

@@ -35,7 +35,9 @@ if TYPE_CHECKING:
     from odradek.connect.plugin.row_target import RowTarget
 
 LOW: Final = Importance.LOW
-_FAILED: Final = BUSY | {408, 500}
+_FAILED: Final = BUSY | {408, *range(500, 600)}
+# Only these statuses are about the content of a request. With any other one, every record could fail in the same way.
+_REJECTED_CONTENT: Final = frozenset({400, 409, 413, 422})
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -157,8 +159,8 @@ class HttpSink(SinkConnector[HttpSinkSettings]):
         async for positions, response in self._writer.write([body for _, body in present]):
             url = shown_url(self.settings.http_url)
             rejection = RefusedRequest(f"{url} rejected the request: HTTP status {response.status} {response.shown}")
-            if response.status in (401, 403, 404, 405):
-                raise ConnectError(str(rejection))  # every record would fail in the same way
+            if response.status not in _REJECTED_CONTENT:
+                raise ConnectError(str(rejection))
             for position in positions:
                 await self.context.report(present[position][0], rejection)
 

@@ -1,7 +1,7 @@
 """Writes documents with bulk requests (`POST /_bulk`), for `elasticsearch-sink` and for the copies of `CREATE SINK`.
 
-The HTTP status does not reflect the individual documents. A document is retried if the cluster was overloaded. A failure of the index or
-the cluster is an error, because it would reject every document. The caller gets the other failures, including version conflicts.
+The HTTP status does not reflect the individual documents. A document is retried if the cluster was overloaded. The caller gets the failures
+that are certainly a document's fault, including version conflicts. Any other failure is an error, because it could reject every document.
 """
 
 from __future__ import annotations
@@ -12,11 +12,12 @@ import json
 import logging
 import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from http import HTTPStatus
 from typing import Any, Final, NamedTuple, final
 
 from odradek.connect.connectors.batching import request_ranges
 from odradek.connect.connectors.elasticsearch.settings import ElasticsearchSettings
-from odradek.connect.connectors.http_server import BUSY, HttpServer
+from odradek.connect.connectors.http_server import BUSY, HttpServer, Response, ServerUnreachable
 from odradek.connect.plugin.errors import ConnectError
 
 log = logging.getLogger("odradek.connect.elasticsearch")
@@ -24,12 +25,27 @@ log = logging.getLogger("odradek.connect.elasticsearch")
 PATH: Final = "/_bulk?timeout=1m"
 # Error types that indicate a malformed document rather than a cluster problem.
 MALFORMED: Final = frozenset(
-    f"{kind}_exception"
-    for kind in ("mapper_parsing", "document_parsing", "strict_dynamic_mapping", "illegal_argument", "action_request_validation")
+    f"{kind}_exception" for kind in ("mapper_parsing", "document_parsing", "strict_dynamic_mapping", "action_request_validation")
+)
+# The cluster uses this type for problems of an index, an alias or a pipeline too, so the reason decides.
+_ILLEGAL_ARGUMENT: Final = "illegal_argument_exception"
+_DOCUMENT_REASON: Final = re.compile(
+    # A value that Lucene cannot index
+    r"immense term|DocValuesField .* is too large|startOffset must be|failed to parse|is outside of ranges of currently writable"
+    # A field that conflicts with the mapping, or exceeds its limits
+    r"|mapper \[.*\] (?:cannot be changed|of different type)|can't merge a non[- ]|Limit of (?:total fields|mapping depth|nested fields)"
+    # A field that an ingest processor cannot use
+    r"|not present as part of path|do not match field value|unable to (?:parse|convert)|field \[.*\] (?:is null|of type)",
+    re.IGNORECASE,
 )
 TOO_LARGE: Final = "request_entity_too_large"
 MISSING_INDEX: Final = "index_not_found_exception"
-_UNUSABLE_INDEX: Final = frozenset({"index_closed_exception", MISSING_INDEX, "cluster_block_exception"})
+# The other failures of a single action: its size, a body that is not JSON, an update without a document, and its topic as an index name.
+_ACTION_FAILURES: Final = frozenset(
+    {TOO_LARGE}
+    | {f"{kind}_exception" for kind in ("not_x_content", "x_content_parse", "json_parse", "document_missing", "invalid_index_name")}
+)
+_NO_WRITE_INDEX: Final = "no write index is defined for alias"
 _CURRENT_VERSION: Final = re.compile(r"current version \[(\d+)\] is higher")
 _JSON_LINES: Final = {"Content-Type": "application/x-ndjson"}
 _INVALID_REQUEST: Final = b"action_request_validation_exception"
@@ -42,7 +58,10 @@ class ClusterBusy(ConnectError):
 
 class UnusableIndex(ConnectError):
     def __init__(self, index: str, kind: str, reason: str) -> None:
-        super().__init__(f"the search cluster cannot write to the index {index}: {kind}: {reason}")
+        message = f"the search cluster cannot write to the index {index}: {kind}: {reason}"
+        if _NO_WRITE_INDEX in reason:
+            message += ". Remove the alias from the other indexes. Restore a snapshot under another name with include_aliases=false"
+        super().__init__(message)
         self.kind = kind
 
 
@@ -56,6 +75,8 @@ class Rejected(NamedTuple):
 
     @property
     def is_malformed(self) -> bool:
+        if self.kind == _ILLEGAL_ARGUMENT:
+            return _DOCUMENT_REASON.search(self.reason) is not None
         return self.kind in MALFORMED
 
     @property
@@ -66,7 +87,7 @@ class Rejected(NamedTuple):
 
     @property
     def concerns_index(self) -> bool:
-        return not self.is_malformed and (self.status in (401, 403) or self.status >= 500 or self.kind in _UNUSABLE_INDEX)
+        return not (self.is_malformed or self.status == HTTPStatus.CONFLICT or self.kind in _ACTION_FAILURES)
 
 
 class BulkActions(NamedTuple):
@@ -146,14 +167,21 @@ class BulkRequests:
             return [*await self._request(actions, positions[:half]), *await self._request(actions, positions[half:])]
         if response.status != 200:
             raise ConnectError(f"the search cluster rejected the documents: HTTP status {response.status} {response.shown}")
-        if _ALL_WELL in response.content[:100] or not (answer := json.loads(response.content))["errors"]:
-            return []
-        outcomes: list[Mapping[str, Any]] = [next(iter(item.values())) for item in answer["items"]]
-        return [
-            Rejected(position, outcome.get("status", 200), *_reason_of(outcome["error"]))
-            for position, outcome in zip(positions, outcomes, strict=True)
-            if outcome.get("error") is not None
-        ]
+        try:
+            return _failures_in(response, positions)
+        except (ValueError, KeyError, TypeError, AttributeError):
+            raise ServerUnreachable(f"the response to a bulk request does not confirm its documents: {response.shown}") from None
+
+
+def _failures_in(response: Response, positions: Sequence[int]) -> list[Rejected]:
+    if _ALL_WELL in response.content[:100] or (answer := json.loads(response.content))["errors"] is False:
+        return []
+    outcomes: list[Mapping[str, Any]] = [outcome for item in answer["items"] for outcome in item.values()]
+    return [
+        Rejected(position, outcome.get("status", 200), *_reason_of(outcome["error"]))
+        for position, outcome in zip(positions, outcomes, strict=True)
+        if outcome.get("error") is not None
+    ]
 
 
 def _reason_of(error: Any) -> tuple[str, str]:

@@ -23,6 +23,11 @@ CACHE_CLASS: Final = "com.github.jcustenborder.kafka.connect.redis.RedisSinkConn
 # The server temporarily rejects all writes: it cannot save to its disk, has too few replicas, or is running a script.
 # In a pipeline's error, redis-py up to at least 8.0 shows the server's message as a tuple.
 _NO_WRITES: Final = re.compile(r"(?:^|caused error: (?:\(['\"])?)(?:MISCONF|NOREPLICAS|BUSY) ")
+# A key of another type, an invalid number, an empty or oversized value, invalid JSON, a rejected sample, and a full stream.
+_RECORD_ERROR: Final = re.compile(
+    r"WRONGTYPE|wrong Redis type|not a valid float|not a number|wrong number of arguments|exceeds maximum allowed size"
+    r"|at line \d+ column \d+|TSDB: |exhausted the last possible ID"
+)
 
 INERT: Final[Mapping[str, str]] = {
     "redis.pool": "a task opens the connections that it needs, at most two",
@@ -167,8 +172,6 @@ def failure_of(error: Exception) -> OdradekError:
     return RetriableError(text) if is_passing or _NO_WRITES.search(str(error)) else ConnectError(text)
 
 
-def rejects_command(error: Exception) -> bool:
-    """Whether the server lacks the command or the user lacks a permission, which is not the fault of a record."""
-    from redis import exceptions
-
-    return isinstance(error, exceptions.NoPermissionError) or str(error).lower().startswith("unknown command")
+def is_record_error(error: Exception) -> bool:
+    """Whether Redis has certainly rejected a command for its key or its value. Any other error could hit every record."""
+    return _RECORD_ERROR.search(str(error)) is not None

@@ -19,7 +19,7 @@ from odradek.connect.connectors.redis.server import (
     UNSUPPORTED,
     RedisServerSettings,
     failure_of,
-    rejects_command,
+    is_record_error,
     uses_cache_defaults,
 )
 from odradek.connect.connectors.redis.writer import Batch, RedisWriter
@@ -203,7 +203,7 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
         """Report the `records` that Redis rejected. Raises RetriableError or ConnectError if the server is at fault, not the record."""
         for index, (record, error) in enumerate(rejected):
             try:
-                if isinstance(failure := failure_of(error), RetriableError) or rejects_command(error):
+                if isinstance(failure := failure_of(error), RetriableError) or not is_record_error(error):
                     raise failure
                 await self.context.report(record, failure)
             except Exception:
