@@ -12,7 +12,7 @@ from odradek.client.history.source_topics import SourceTopics
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.copying.copies import TAKE_OVER_REMEDY, conflict
 from odradek.connect.copying.opening import new_target, registry_of
-from odradek.connect.copying.relations import OwnedCopy, Readiness, Relation, Relations, open_relations
+from odradek.connect.copying.relations import OwnedCopy, Readiness, Relation, Relations, open_relations, topic_to_authorize
 from odradek.connect.copying.state import parse_state
 from odradek.connect.core.copy_settings import CopySettings
 from odradek.connect.plugin.errors import ConnectError, RetriableError
@@ -45,14 +45,14 @@ async def check_copy(
         topics = SourceTopics(admin)
         relations = open_relations(settings, topics, partial(registry_of, config, worker))
         for topic in relations.own_topics:
-            authorize(topic)
+            authorize(topic_to_authorize(settings, topic))
             await topics.describe([topic])
         await relations.refresh(owned, has_news=True)
     present = [relation for relation in relations.by_name.values() if relation.readiness is not Readiness.DROPPED]
     for relation in present:
         authorize(relation.topic)
     if target.is_transactional and relations.transaction_topic:
-        authorize(relations.transaction_topic)
+        authorize(topic_to_authorize(settings, relations.transaction_topic))
     result = CopyCheck([], [], [], [], {})
     _check_relations(settings, relations, present, result)
     try:

@@ -16,6 +16,7 @@ import msgspec
 from odradek.base.clock_steps import CLOCK_STEPS
 from odradek.base.identifiers import TopicPartition
 from odradek.changes.catalog import Catalog, CatalogTable, TableStatus, catalog_topic
+from odradek.changes.channels import default_transaction_topic
 from odradek.changes.commits.restarts import latest_timestamp_ms
 from odradek.changes.readability import Reader, TableReport, decide, source_report
 from odradek.changes.rows import TableName
@@ -96,6 +97,18 @@ class Relations(ABC):
     @abstractmethod
     async def refresh(self, owned: Mapping[str, OwnedCopy], *, has_news: bool) -> None:
         """`has_news` is whether the end offsets have changed since the last call."""
+
+
+def topic_to_authorize(settings: CopySettings, topic: str) -> str:
+    """The topic on which a sink's owner needs Read, so that the worker may read `topic` for the sink.
+
+    A source's catalog and transaction topics name all of its tables. A sink of one table uses only that table's entries, so the right
+    to read the table covers them. Its topic must have the table's name, or else a sink's status would confirm the name of any table.
+    """
+    table_topic = f"{settings.source}.{settings.table}"
+    is_of_one_table = bool(settings.table) and not settings.view and tuple(settings.topics) == (table_topic,)
+    is_shared = topic in (catalog_topic(settings.source), default_transaction_topic(settings.source))
+    return table_topic if is_of_one_table and is_shared else topic
 
 
 def open_relations(settings: CopySettings, topics: SourceTopics, registry: Callable[[], RegistryClient]) -> Relations:

@@ -24,6 +24,7 @@ from odradek.changes.copy_status import CopyPhase, CopyStatus, JobState, JobStat
 from odradek.client import Admin, ClientError
 from odradek.connect.copying.copies import NewSession, SinkMemory
 from odradek.connect.copying.opening import new_target, registry_of
+from odradek.connect.copying.relations import topic_to_authorize
 from odradek.connect.copying.session import Session
 from odradek.connect.copying.stored_entries import CANCEL, REQUEST, StoredEntries
 from odradek.connect.core.copy_settings import CopySettings, copy_problems
@@ -84,7 +85,7 @@ class CopyTask:
 
     async def use_topics(self, topics: Collection[str]) -> None:
         for topic in set(topics) - self._used_topics:
-            await self._host.authorize(AclOperation.READ, topic)
+            await self._host.authorize(AclOperation.READ, topic_to_authorize(self._settings, topic))
             self._host.on_topic(topic)
             self._used_topics.add(topic)
 

@@ -74,7 +74,9 @@ def check_sinks(target):
     assert "Alter on the cluster" in rejection("shop", f"{create[:-1]}?sslrootcert=/ca.pem' WITH (CONNECTOR_PREFIX = 'shop')")
     sql("shop", f"{create} WITH (CONNECTOR_PREFIX = 'shop')")
     as_ads = f"INTO '{target}' WITH (CONNECTOR_PREFIX = 'ads', TABLE_NAME = 'of_ads')"
-    assert "shop-db.catalog" in rejection("ads", f"CREATE SINK theirs FROM db.orders {as_ads}")
+    sql("ads", f"CREATE SINK shared FROM db.orders {as_ads.replace('of_ads', 'shared')}")
+    wait_until(lambda: copied(target, "shared") == [4711])
+    sql("ads", "DROP SINK shared")
     sql("ads", f"CREATE SINK theirs FROM ids {as_ads}")
     wait_until(lambda: copied(target, "orders") == copied(target, "of_ads") == [4711])
 

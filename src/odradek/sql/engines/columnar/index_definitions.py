@@ -13,7 +13,7 @@ from odradek.sql.language.catalog.model import Source
 def index_definitions(source: Source, catalog: Catalog) -> dict[tuple[str, ...], str]:
     """Map the columns of each index to its name. An index ends before a column that it cannot have. The key serves its own prefixes."""
     table = None
-    if source.upstream is not None and (database := catalog.databases.get(source.upstream.database)) is not None:
+    if source.upstream is not None and (database := catalog.all_databases.get(source.upstream.database)) is not None:
         table = database.tables.get(source.upstream.collection)
     candidates = [(index.name, [field.upper() for field in index.fields]) for index in (table.indexes if table else ())]
     candidates += [(index.name, list(index.columns)) for index in catalog.indexes_of(source.name)]

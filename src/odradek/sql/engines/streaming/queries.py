@@ -142,7 +142,7 @@ class _QueryPlanner:
         """A schema is ignored, unless it is that of a database source. A stored statement keeps the meaning that it had."""
         if relation.full_name in self._catalog.sources:
             return relation.full_name
-        is_in_source = any(relation.schema in database.stored_schemas for database in self._catalog.databases.values())
+        is_in_source = any(relation.schema in database.stored_schemas for database in self._catalog.all_databases.values())
         return relation.full_name if is_in_source and not self._facts.is_replay else relation.name
 
     def _subquery(self, name: str, alias: str, cte: _Cte, is_joined: bool) -> Input:

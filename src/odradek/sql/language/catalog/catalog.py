@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
+from itertools import chain
 from typing import Any, Literal
 
 from odradek.sql.errors import NeedsOtherStatement, NotFound, Position, SqlError, nearest
@@ -76,6 +77,19 @@ class Catalog:
     indexes: Mapping[str, Index] = field(default_factory=dict)
     databases: Mapping[str, DatabaseSource] = field(default_factory=dict)
     sinks: Mapping[str, Sink] = field(default_factory=dict)
+    # What a user's permissions hide. It decides what a name means, so that no result depends on its reader. No message may name it.
+    hidden_sources: Mapping[str, Source] = field(default_factory=dict)
+    hidden_databases: Mapping[str, DatabaseSource] = field(default_factory=dict)
+
+    @property
+    def all_databases(self) -> Mapping[str, DatabaseSource]:
+        """It includes the hidden ones. A user can read a table without seeing its source."""
+        return {**self.hidden_databases, **self.databases}
+
+    def is_hidden_table(self, name: str) -> bool:
+        """Whether a name means a database's table that the user may not see."""
+        table = self.hidden_sources.get(name)
+        return table is not None and table.upstream is not None
 
     def noun(self, name: str) -> str | None:
         """What has this name. Sources and plain views share their names."""
@@ -106,7 +120,7 @@ class Catalog:
         """
         return any(
             one.view and (one.topic == topic or topic in one.other_topics) and (one.view.is_renamed or one.name.upper() == name.upper())
-            for one in self.sources.values()
+            for one in chain(self.sources.values(), self.hidden_sources.values())
         )
 
     def check_topic_owner(self, sink: str) -> None:
@@ -151,7 +165,7 @@ class Catalog:
         """None if several tables match. A part of the name that matches a schema or a table exactly never matches another one."""
         schema, _, table = name.partition(".")
         similar = self.tables_in_any_case(name)
-        for database in self.databases.values():
+        for database in self.all_databases.values():
             if table in database.tables_by_schema.get(unfolded(schema), ()):
                 # The database has this very table, but it could not be declared.
                 return None

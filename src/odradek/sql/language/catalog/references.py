@@ -115,7 +115,7 @@ def expand_views(query: Query, catalog: Catalog, dialect: Dialect, is_topic: Cal
             position=reference.position,
         )
 
-    return map_references(query, expand) if catalog.plain_views or catalog.databases else query
+    return map_references(query, expand) if catalog.plain_views or catalog.all_databases else query
 
 
 def _with_children(reference: SourceRef, catalog: Catalog) -> SourceRef | Subquery:
@@ -125,6 +125,9 @@ def _with_children(reference: SourceRef, catalog: Catalog) -> SourceRef | Subque
         return reference
     for child in table.upstream.children:
         if child not in catalog.sources or catalog.sources[child].database != table.database:
+            if child in catalog.hidden_sources or table.database not in catalog.databases:
+                message = f"{table.name} includes the rows of a table that inherits from it, and that you cannot read."
+                raise SqlError(message, reference.position, "You need Read on that table's topic, and the source must follow it.")
             hint = f"Add it to FOR TABLES. DESCRIBE SOURCE {table.database} shows the state of each table."
             raise SqlError(f"{table.name} includes the rows of {child}, which is not available.", reference.position, hint)
     items = tuple(SelectExpression(ColumnRef(column.name, label=column.label)) for column in table.visible_columns)

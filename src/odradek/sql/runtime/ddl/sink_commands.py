@@ -95,7 +95,8 @@ def _described(statement: CreateSink, catalog: Catalog, new_id: str) -> Sink:
         if upstream.problem is not None:
             raise SqlError(f"{table.name} cannot be read, because {upstream.problem}.", reference.position)
         if upstream.children:
-            message = f"{table.name} includes the rows of {', '.join(upstream.children)}, which are in other topics."
+            children = ", ".join(upstream.children) if upstream.database in catalog.databases else "the tables that inherit from it"
+            message = f"{table.name} includes the rows of {children}, which are in other topics."
             raise SqlError(message, reference.position, "Copy a materialized view of it, or the whole source.")
         sink = replace(sink, kind="table", relation=table.name, first_relation=table.name)
         # Only a source's owner sees it, but the statement is planned against the whole catalog too.

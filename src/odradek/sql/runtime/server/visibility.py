@@ -78,6 +78,7 @@ def visible_state(caller: Caller, state: State, access: Access) -> State:
 
     sources, plain_views = _Selection(state.catalog.sources, shown), _Selection(state.catalog.plain_views, shown_view)
     deployments = _Selection(state.deployments, lambda _, one: one if sees_query(caller, one) else None)
+    databases = _Selection(state.catalog.databases, lambda name, one: one if caller.may_manage(state.database_owners[name]) else None)
     catalog = Catalog(
         sources,
         visible_types(caller, state, access),
@@ -85,8 +86,10 @@ def visible_state(caller: Caller, state: State, access: Access) -> State:
         _Selection(state.catalog.parents, lambda name, one: one if name in sources or name in plain_views else None),
         plain_views,
         _Selection(state.catalog.indexes, lambda _, one: one if one.view in sources else None),
-        _Selection(state.catalog.databases, lambda name, database: database if caller.may_manage(state.database_owners[name]) else None),
+        databases,
         _Selection(state.catalog.sinks, lambda name, sink: sink if caller.may_manage(state.sink_owners[name]) else None),
+        hidden_sources=_Selection(state.catalog.sources, lambda name, source: None if name in sources else source),
+        hidden_databases=_Selection(state.catalog.databases, lambda name, database: None if name in databases else database),
     )
     return replace(state, catalog=catalog, deployments=deployments)
 

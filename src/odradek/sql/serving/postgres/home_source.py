@@ -88,6 +88,11 @@ class HomeSource:
         return self.database.by_schema((view.schema, view.name) for view in self.published.views.values() if self.sees(view))
 
     @property
+    def all_views_by_schema(self) -> Mapping[str, set[str]]:
+        """It includes those that the user may not see."""
+        return self._current_views().by_schema
+
+    @property
     def schemas(self) -> set[str]:
         """The database's names for them."""
         return self.database.schemas | self._current_views().schemas

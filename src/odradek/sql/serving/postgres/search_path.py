@@ -58,8 +58,10 @@ def collation_of(session: EngineSession, source: DatabaseSource) -> str:
 class SearchPath:
     """The path of one statement. `home` is the source that the connection's database names. The methods raise PostgresError."""
 
-    def __init__(self, session: EngineSession, setting: str, user: str, home: HomeSource | None) -> None:
+    def __init__(self, session: EngineSession, setting: str, user: str, home: HomeSource | None, *, includes_hidden: bool = False) -> None:
+        """With `includes_hidden`, names mean what they mean for the owners of the sources."""
         self._session = session
+        self._setting, self._user, self._includes_hidden = setting, user, includes_hidden
         self.home = home
         self._home = None if home is None else home.database
         names = [name.strip(" \"'") for name in setting.split(",")]
@@ -87,9 +89,12 @@ class SearchPath:
         One that the user may not see does not count, or else an error would confirm its name.
         """
         databases = self._session.reads.state.catalog.databases
-        parts = [self._visible_tables(source) for name, source in databases.items() if source_named(self._session, name) is not None]
+        if self._includes_hidden:
+            parts = [source.tables_by_schema for source in databases.values()]
+        else:
+            parts = [self._visible_tables(source) for name, source in databases.items() if source_named(self._session, name) is not None]
         if self.home is not None:
-            parts.append(self.home.views_by_schema)
+            parts.append(self.home.all_views_by_schema if self._includes_hidden else self.home.views_by_schema)
         found: dict[str, list[Collection[str]]] = {}
         for part in parts:
             for schema, names in part.items():
@@ -175,26 +180,54 @@ class SearchPath:
             hint = "Two sources share the name of this schema. Drop one of them, and create it under another name."
             raise PostgresError(messages.UNKNOWN_TABLE, message, hint=hint)
 
+    @cached_property
+    def _unrestricted(self) -> SearchPath:
+        if not self._session.permissions.caller.has_acls:
+            return self
+        return SearchPath(self._session, self._setting, self._user, self.home, includes_hidden=True)
+
+    def _check_not_shadowed(self, reference: SourceRef, schema: str) -> None:
+        """The name means a relation that the user may not see. It must not read another one in `schema` instead.
+
+        If there is no other one, the engine reports the name as missing. A user's own object keeps its name, because an error would
+        let the user find hidden names by creating views.
+        """
+        session, name = self._session, reference.name
+        if schema not in _OWN_SCHEMAS:
+            reads_another = self._has_table(schema, name, in_any_case=True)
+        elif names := matching(reference.full_name, [*session.catalog.sources, *session.catalog.plain_views]):
+            reads_another = not session.permissions.caller.may_manage(session.permissions.visible().source_owners.get(names[0]))
+        else:
+            reads_another = session.permissions.sees_topic(unfolded(reference.full_name))
+        if reads_another:
+            hint = "In this session, the name means a relation of a source that you cannot read. For another one, write its schema too."
+            raise PostgresError(messages.INSUFFICIENT_PRIVILEGE, f"permission denied for table {unfolded(name)}", hint=hint)
+
     def resolve(
         self, statement: statements.Statement, piece: StatementText, qualified: Collection[Occurrence], temporary: Collection[str]
     ) -> statements.Statement:
         """Qualify the tables of sources that a statement reads. `qualified` has the names that followed `public.` in `piece`."""
         inner = statement.statement if isinstance(statement, statements.Explain) else statement
-        if self.is_default or not isinstance(inner, (statements.QueryStatement, statements.CreateSink, *_WITH_QUERY)):
+        if not isinstance(inner, (statements.QueryStatement, statements.CreateSink, *_WITH_QUERY)) or self._unrestricted.is_default:
             return statement
         tokens = _tokens(piece)
         in_public = {token.position for token, occurrence in name_occurrences(tokens) if occurrence in qualified}
         by_position: dict[Position | None, Token] = {token.position: token for token in tokens}
         new_schemas: dict[Position | None, str] = {}
 
-        def qualify(reference: SourceRef) -> SourceRef:
+        def schema_in(path: SearchPath, reference: SourceRef) -> str:
             if reference.schema is not None:
-                searched = self._meanings(_schema_label(reference, by_position.get(reference.position))) or [PUBLIC]
+                searched = path._meanings(_schema_label(reference, by_position.get(reference.position))) or [PUBLIC]
             elif reference.position in in_public:
-                searched = self._meanings(PUBLIC)
+                searched = path._meanings(PUBLIC)
             else:
-                searched = [PUBLIC] if reference.name in temporary else self._table_schemas
-            schema = self._schema_of(reference.name, searched)
+                searched = [PUBLIC] if reference.name in temporary else path._table_schemas
+            return path._schema_of(reference.name, searched)
+
+        def qualify(reference: SourceRef) -> SourceRef:
+            schema = schema_in(self, reference)
+            if self._unrestricted is not self and schema_in(self._unrestricted, reference) != schema:
+                self._check_not_shadowed(reference, schema)
             if schema in _OWN_SCHEMAS:
                 return reference
             stored_schema = new_schemas[reference.position] = cursor.stored_name(schema)

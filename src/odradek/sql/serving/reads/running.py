@@ -287,7 +287,8 @@ class _RunningQuery:
         declared = {} if reference.is_topic else context.catalog.sources
         if name not in declared:
             topic = find_topic(written, self._topic_names, reference.position)
-            if topic is not None and not context.catalog.is_view_topic(topic, name):
+            means_table = not reference.is_topic and context.catalog.is_hidden_table(reference.full_name)
+            if topic is not None and not means_table and not context.catalog.is_view_topic(topic, name):
                 if topic not in self._topic_sources:
                     self._bridge.call(context.guard.read_undeclared(topic))
                     self._topic_sources[topic] = TopicSource(
