@@ -14,7 +14,7 @@ import subprocess
 import sys
 import tomllib
 from collections import defaultdict
-from functools import cached_property
+from itertools import accumulate
 from pathlib import Path, PurePosixPath
 
 import grimp
@@ -25,10 +25,14 @@ PROJECT = Path(__file__).resolve().parents[1]
 SOURCE = PurePosixPath("src/odradek")
 TESTS = PurePosixPath("tests")
 COVERED_PATHS = tomllib.loads(Path(__file__).with_name("covered_paths.toml").read_text(encoding="utf-8"))
+# The settings and libraries of all tests.
+GLOBAL_FILES = ("constraints.txt", "pyproject.toml", "setup.py", "tests/conftest.py", "tests/hypothesis_settings.py")
 REASONS_SHOWN_MAX = 3
 FROM_IMPORT = re.compile(r"^ *from ([\w.]+) import (\([^)]*\)|.*)", re.MULTILINE)
 # Tests also name a module in `import`, in `python -m` and in the target of a patch.
 DOTTED_NAME = re.compile(r"\b(?:odradek|tests|tools|benchmarks)(?:\.\w+)+")
+# The end of a string, such as a file's name after its folder.
+QUOTED_WORD = re.compile(r"""["'/]([\w.-]+)(?=["':])""")
 
 
 def changed_files(revision, checkout):
@@ -48,6 +52,10 @@ def module_of(path):
     return ".".join(part for part in parts if part not in ("src", "__init__"))
 
 
+def prefixes_of(module):
+    return accumulate(module.split("."), "{}.{}".format)
+
+
 def is_test_file(path):
     return path.is_relative_to(TESTS) and path.match("test_*.py")
 
@@ -64,14 +72,22 @@ class Project:
     """`texts` has each Python file below `tests`. `source_imports` has the modules that each module of the source imports."""
 
     def __init__(self, texts, source_imports, covered_paths):
-        self._source_imports = source_imports
         self._covered_paths = covered_paths
         self._test_files = {path for path in texts if is_test_file(path)}
         self._test_folders = {folder for path in self._test_files for folder in path.parents} - {TESTS, PurePosixPath()}
         self._users_by_module = defaultdict(set)
+        self._users_by_word = defaultdict(set)
         for path, text in texts.items():
             for module in named_modules(text):
                 self._users_by_module[module].add(path)
+            for word in QUOTED_WORD.findall(text):
+                self._users_by_word[word].add(path)
+        # For each package, the test folders of the modules that import anything in it.
+        self._importers_tests = defaultdict(set)
+        for importer, imported in source_imports.items():
+            if folder := self._tests_of(importer):
+                for package in {prefix for module in imported for prefix in prefixes_of(module)}:
+                    self._importers_tests[package].add(folder)
 
     def selection(self, changed):
         """The reasons for each selected folder and file. Nothing in a selected folder is listed again."""
@@ -81,34 +97,31 @@ class Project:
                 reasons[target][reason] = None
         return {target: list(reasons[target]) for target in sorted(reasons) if reasons.keys().isdisjoint(target.parents)}
 
+    def has_tests_for(self, path):
+        return any(self._targets_of(path))
+
     def _targets_of(self, path):
         if path.is_relative_to(SOURCE):
             yield from self._targets_of_source(path)
-        elif path.is_relative_to(TESTS) and path.suffix != ".py" and (folder := self._nearest_test_folder(path)):
+        users = list(self._targets_of_file(path))
+        yield from users
+        # A test can find a file without naming it, for example with a pattern.
+        may_be_unnamed = path.suffix != ".py" or not (users or is_test_file(path))
+        if may_be_unnamed and (folder := self._nearest_test_folder(path)):
             yield folder, f"its file {path.name} has changed"
-        if path.suffix == ".py":
-            yield from self._targets_of_module(path)
         for folder, prefixes in self._covered_paths.items():
             for prefix in prefixes:
                 if path.is_relative_to(prefix):
                     yield PurePosixPath(folder), f"it covers {prefix}"
 
     def _targets_of_source(self, path):
-        # A template or a schema belongs to the package around it.
-        package = next(module_of(folder) for folder in path.parents if module_of(folder) in self._source_imports)
-        if folder := self._tests_of(module_of(path.parent)):
-            yield folder, f"{package} has changed"
-        for importer, imported in sorted(self._source_imports.items()):
-            imports_package = any(package in (module, self._package_of(module)) for module in imported)
-            if imports_package and self._package_of(importer) != package and (folder := self._tests_of(importer)):
-                yield folder, f"{self._package_of(importer)} imports {package}"
-
-    def _package_of(self, module):
-        return module if module in self._packages else module.rpartition(".")[0]
-
-    @cached_property
-    def _packages(self):
-        return {module.rpartition(".")[0] for module in self._source_imports}
+        """A subpackage without its own folder of tests counts as a part of the package around it."""
+        own_tests = self._tests_of(module_of(path.parent))
+        package = module_of(path.parent if own_tests is None else SOURCE / own_tests.relative_to(TESTS))
+        if own_tests is not None:
+            yield own_tests, f"{package} has changed"
+        for folder in sorted(self._importers_tests[package] - {own_tests}):
+            yield folder, f"its package imports {package}"
 
     def _tests_of(self, module):
         """The deepest folder of tests that mirrors the module's path."""
@@ -117,21 +130,30 @@ class Project:
     def _nearest_test_folder(self, path):
         return next((folder for folder in path.parents if folder in self._test_folders), None)
 
-    def _targets_of_module(self, changed):
+    def _targets_of_file(self, changed):
         """The test files that are this file, or that use it directly or through their helpers."""
         reached, pending = {changed}, [changed]
         while pending:
             path = pending.pop()
-            reason = "it has changed" if path == changed else f"it uses {module_of(changed)}"
+            reason = "it has changed" if path == changed else f"it uses {changed}"
             if path in self._test_files:
                 yield path, reason
             elif path.name == "conftest.py" and path.parent != TESTS and path.parent in self._test_folders:
                 yield path.parent, f"its conftest.py: {reason}"
             # A helper for starting servers imports much of the source, and nearly every test uses one.
             if path == changed or not changed.is_relative_to(SOURCE):
-                users = self._users_by_module[module_of(path)] - reached
+                users = self._users_of(path) - reached
                 reached |= users
                 pending += sorted(users)
+
+    def _users_of(self, path):
+        users = self._users_by_module[module_of(path)] if path.suffix == ".py" else set()
+        if path.is_relative_to(TESTS) and not is_test_file(path) and path.stem not in ("conftest", "__init__"):
+            # A test names the script that it runs, or the Java class that it compiles.
+            users = users | self._users_by_word[path.name]
+            if path.suffix == ".java":
+                users |= self._users_by_word[path.stem]
+        return users
 
 
 def read_project():
@@ -156,10 +178,16 @@ def main():
         changed = changed_files(options.revision, PROJECT)
     except subprocess.CalledProcessError:
         sys.exit(f"error: cannot compare with {options.revision!r}; name a commit or a branch, as in CHANGED=main")
-    selection = read_project().selection(changed)
+    project = read_project()
+    selection = project.selection(changed)
     print(f"{len(changed)} files have changed since {options.revision}, which selects {len(selection)} folders and files of tests")
     for target, reasons in selection.items():
         print(f"  {explanation(target, reasons)}", flush=True)
+    for path in changed:
+        if str(path) in GLOBAL_FILES:
+            print(f"warning: {path} can affect every test; also run `make test SAMPLE=fixed`", flush=True)
+        elif not is_test_file(path) and not project.has_tests_for(path):
+            print(f"warning: no test was found for {path}; if one covers it, add that to tests/covered_paths.toml", flush=True)
     if options.list or not selection:
         return 0
     environment = os.environ | {sampling.SAMPLE_VARIABLE: sampling.ALL}

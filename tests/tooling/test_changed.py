@@ -16,7 +16,9 @@ TEXTS = {
     "tests/cli/test_help.py": "",
     "tests/sql/conftest.py": "from tests.support import ports",
     "tests/sql/test_select.py": "",
-    "tests/system/test_kill.py": "",
+    "tests/system/test_kill.py": 'run(HERE / "word_count.py"); java("Producer")',
+    "tests/system/word_count.py": "",
+    "tests/system/test_other.py": "",
     "tests/support/nodes.py": "import odradek.storage.cleaner.plan\nfrom tests.support.ports import free_port",
     "tests/support/ports.py": "",
 }
@@ -41,8 +43,8 @@ def selection(*changed):
 
 def test_source_file_selects_its_package_its_importers_and_the_tests_that_cover_it():
     assert selection("src/odradek/storage/cleaner/plan.py") == {
-        "tests/broker/logs": ["odradek.broker.logs imports odradek.storage.cleaner"],
-        "tests/cli/test_dump.py": ["it uses odradek.storage.cleaner.plan"],
+        "tests/broker/logs": ["its package imports odradek.storage.cleaner"],
+        "tests/cli/test_dump.py": ["it uses src/odradek/storage/cleaner/plan.py"],
         "tests/storage/cleaner": ["odradek.storage.cleaner has changed"],
         "tests/system": ["it covers src/odradek/storage"],
     }
@@ -50,8 +52,8 @@ def test_source_file_selects_its_package_its_importers_and_the_tests_that_cover_
 
 def test_helper_selects_the_tests_that_use_it_through_other_helpers():
     assert selection("tests/support/ports.py") == {
-        "tests/broker/fetch/test_path.py": ["it uses tests.support.ports"],
-        "tests/sql": ["its conftest.py: it uses tests.support.ports"],
+        "tests/broker/fetch/test_path.py": ["it uses tests/support/ports.py"],
+        "tests/sql": ["its conftest.py: it uses tests/support/ports.py"],
     }
 
 
@@ -64,6 +66,10 @@ def test_helper_selects_the_tests_that_use_it_through_other_helpers():
         (["tests/sql/conftest.py", "tests/sql/test_select.py"], ["tests/sql"]),
         (["src/odradek/broker/fetch/templates/page.html"], ["tests/broker/fetch"]),
         (["src/odradek/broker/fetch/deleted/__init__.py"], ["tests/broker/fetch"]),
+        (["src/odradek/broker/logs/healing/gaps.py"], ["tests/broker/fetch", "tests/broker/logs"]),
+        (["tests/system/word_count.py"], ["tests/system/test_kill.py"]),
+        (["tests/support/java/Producer.java"], ["tests/system/test_kill.py"]),
+        (["tests/cli/found_by_a_pattern.py"], ["tests/cli"]),
         (["deploy/chart.yaml"], ["tests/system"]),
         (["deployment.txt"], []),
     ],
@@ -94,6 +100,10 @@ def test_changes_are_those_of_this_branch_and_of_the_work_tree(tmp_path):
     (tmp_path / "néw").touch()
 
     assert list(map(str, changed_files("main", tmp_path))) == ["committed", "edited", "moved", "néw", "renamed"]
+
+
+def test_every_listed_folder_has_tests():
+    assert [path for path in COVERED_PATHS if (PROJECT / path).is_dir() and not any((PROJECT / path).rglob("test_*.py"))] == []
 
 
 def test_every_listed_path_exists():

@@ -1,4 +1,4 @@
-"""The SQL part of a plan. The engine compares the files with its catalog and tries each change (`sql.folders`); this module runs them."""
+"""The SQL part of a plan. The engine compares the files with its catalog and tries each change; this module runs them."""
 
 from __future__ import annotations
 

@@ -69,7 +69,7 @@ class _Entries(Generic[T]):
 
 @final
 class GroupWriter:
-    """A `connect.repair.progress.Reporter`. `denial` returns why the task may not write to a topic, if so."""
+    """A `connect.cdc.repair.progress.Reporter`. `denial` returns why the task may not write to a topic, if so."""
 
     def __init__(self, admin: AdminClient, task: str, denial: Callable[[str], Awaitable[str]]) -> None:
         self._admin, self._denial = admin, denial

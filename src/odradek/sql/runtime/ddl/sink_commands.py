@@ -1,4 +1,4 @@
-"""Plans CREATE SINK and DROP SINK, and what the DROP of a relation does to its sinks. `sql.sinks` performs the effects on Connect."""
+"""Plans CREATE SINK and DROP SINK, and what the DROP of a relation does to its sinks. `runtime.sinks` performs the effects on Connect."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Plans CREATE MATERIALIZED VIEW: finds its sources, and starts its query or its replacement. `sql.views` plans the query itself."""
+"""Plans CREATE MATERIALIZED VIEW: finds its sources, and starts its query or its replacement. `engines.views` plans the query."""
 
 from __future__ import annotations
 

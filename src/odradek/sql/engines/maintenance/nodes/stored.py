@@ -1,4 +1,4 @@
-"""Runs the operators of `sql.views` on the scratch store, for the work that lookups cannot do cheaply."""
+"""Runs the operators of `engines.views` on the scratch store, for the work that lookups cannot do cheaply."""
 
 from __future__ import annotations
 
