@@ -25,7 +25,7 @@ HANDOVER_S_MAX = 5.0
 RECOVERY_S_MAX = 300
 POLL_S = 1.0
 ALARMS = ("abandoned the connection", " WARN", " ERROR")
-# docs/guarantees.md lists this exception to the target: a service restarts its tasks if the failover outlasts its 10 s lease.
+# docs/reference/durability.md lists this exception to the target: a service restarts its tasks if the failover outlasts its 10 s lease.
 LEASE_EXPIRIES = {
     service_load.SOURCE: "this worker was evicted from its group",
     service_load.SINK: "this worker was evicted from its group",
