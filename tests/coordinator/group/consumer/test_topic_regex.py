@@ -37,7 +37,7 @@ def test_topics_of_an_expression_are_followed_as_they_come_and_go() -> None:
     """Whoever asks sees every topic there is, however many changes he has missed."""
     topics: dict[str, object] = {"orders-0": None, "bills": None}
     assert topic_regex.matching_topics("orders.*", topics) == {"orders-0"}
-    for number in range(1, 2 * topic_regex.CHANGES_KEPT_MAX):
+    for number in range(1, 128):
         topics = {name: object() for name in topics if name != f"orders-{number - 2}"} | {f"orders-{number}": object()}
         if number % 3:
             expected = {name for name in topics if name.startswith("orders")}
@@ -45,3 +45,26 @@ def test_topics_of_an_expression_are_followed_as_they_come_and_go() -> None:
         else:
             assert topic_regex.matching_topics("bi.*", topics) == {"bills"}
     assert topic_regex.matching_topics("orders.*", {}) == frozenset()
+
+
+def test_only_new_topics_are_matched_however_many_expressions_and_changes(monkeypatch: pytest.MonkeyPatch) -> None:
+    expressions = [f"team{number}-.*" for number in range(300)]
+    topics: dict[str, object] = {"team0-old": None}
+    for expression in expressions:
+        topic_regex.matching_topics(expression, topics)
+    matching, matched = topic_regex.matching, set[str]()
+    monkeypatch.setattr(topic_regex, "matching", lambda expression, names: matched.update(names) or matching(expression, names))
+
+    for number in range(100):
+        topics = topics | {f"team{number}-new": None}
+        topic_regex.matching_topics(expressions[-1], topics)
+
+    assert topic_regex.matching_topics(expressions[0], topics) == {"team0-old", "team0-new"}
+    assert sum(len(topic_regex.matching_topics(expression, topics)) for expression in expressions) == 101
+    assert matched == topics.keys() - {"team0-old"}
+
+
+def test_matches_are_right_when_the_cache_is_too_small(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(topic_regex, "CACHE_SIZE_MAX", 20)
+    topics: dict[str, object] = {"a1": None, "b1": None}
+    assert [topic_regex.matching_topics(f"{letter}.", topics) for letter in "aba"] == [{"a1"}, {"b1"}, {"a1"}]

@@ -6,8 +6,9 @@ expression, which captures nothing. Capturing is far more expensive, and takes m
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Set
+from collections.abc import Collection, Mapping
 from functools import cache
+from itertools import takewhile
 from typing import TYPE_CHECKING, Final, final
 
 from odradek.base.large_library import LargeLibrary
@@ -18,9 +19,9 @@ if TYPE_CHECKING:
 else:
     re2 = LargeLibrary("re2")
 
-# Cache limits: the number of expressions, and the number of topic changes to catch up on.
-EXPRESSIONS_KEPT_MAX: Final = 256
-CHANGES_KEPT_MAX: Final = 64
+# The size limit of the cache, in matched topic names. An expression also counts its length and a fixed overhead.
+CACHE_SIZE_MAX: Final = 1_000_000
+EXPRESSION_OVERHEAD: Final = 10
 # Memory limit of an expression compiled for Unicode, where a class such as \pL has hundreds of ranges.
 UNICODE_BYTES_MAX: Final = 1 << 20
 
@@ -96,36 +97,51 @@ class _Memory:
 
     def __init__(self) -> None:
         self._topics: Mapping[str, object] = {}
-        # The added and removed names of each observed change.
-        self._changes: list[tuple[Set[str], Set[str]]] = []
-        # By expression: its matches, and the number of changes that they reflect.
+        # Increases with each observed change of the topics.
+        self._generation = 0
+        self._last_deletion = 0
+        # The generation in which each existing topic appeared, oldest first.
+        self._created: dict[str, int] = {}
+        # By expression, in least recently used order: its matches, and the generation that they reflect.
         self._known: dict[str, tuple[frozenset[str], int]] = {}
+        self._size = 0
 
     def matching(self, expression: str, topics: Mapping[str, object]) -> frozenset[str]:
         if topics is not self._topics:
             self._note_change(topics)
-        known = self._known.get(expression)
-        if known is None:
-            if len(self._known) >= EXPRESSIONS_KEPT_MAX:
-                self._known.clear()
-            found = matching(expression, topics.keys())
-        else:
-            found, seen_count = known
-            came: set[str] = set()
-            for added, removed in self._changes[seen_count:]:
-                came = (came - removed) | added
-                found -= removed
-            if came:
-                found |= matching(expression, came)
-        self._known[expression] = (found, len(self._changes))
+        found, generation = self._known.get(expression, (frozenset(), -1))
+        if generation < self._last_deletion and (deleted := [name for name in found if name not in topics]):
+            found = found.difference(deleted)
+        created = list(takewhile(lambda name: self._created[name] > generation, reversed(self._created)))
+        # A new expression is compiled even if there are no topics, so that an invalid one always raises.
+        if (created or generation < 0) and (added := matching(expression, created)):
+            found |= added
+        self._remember(expression, found)
         return found
 
+    def _remember(self, expression: str, found: frozenset[str]) -> None:
+        if expression in self._known:
+            self._forget(expression)
+        self._known[expression] = (found, self._generation)
+        self._size += _cache_size(expression, found)
+        while self._size > CACHE_SIZE_MAX:
+            self._forget(next(iter(self._known)))
+
+    def _forget(self, expression: str) -> None:
+        found, _ = self._known.pop(expression)
+        self._size -= _cache_size(expression, found)
+
     def _note_change(self, topics: Mapping[str, object]) -> None:
-        if len(self._changes) >= CHANGES_KEPT_MAX:
-            self._changes.clear()
-            self._known.clear()
-        self._changes.append((topics.keys() - self._topics.keys(), self._topics.keys() - topics.keys()))
+        self._generation += 1
+        for name in self._created.keys() - topics.keys():
+            del self._created[name]
+            self._last_deletion = self._generation
+        self._created.update(dict.fromkeys(topics.keys() - self._created.keys(), self._generation))
         self._topics = topics
+
+
+def _cache_size(expression: str, found: frozenset[str]) -> int:
+    return EXPRESSION_OVERHEAD + len(expression) + len(found)
 
 
 _memory: Final = _Memory()
