@@ -112,3 +112,25 @@ def test_metrics_count_requests_and_schemas(ask, registry, subject):
     changed = [("subjects",), ("versions", "AVRO"), ("http_requests_total", "POST", "200"), ("http_requests_total", "GET", "200")]
     assert [after[name] - before.get(name, 0) for name in changed] == [1, 1, 1, 2]
     assert after["leader",] == 1
+
+
+def test_a_reference_that_would_be_ignored_is_rejected(ask, subject):
+    def reference(name, version):
+        return {"name": name, "subject": f"{subject}-{name}", "version": version}
+
+    ask.register(f"{subject}-Money", record("Money", cents="long", note="string"))
+    ask.register(f"{subject}-Money", record("Money", cents="long"))
+    ask.register(f"{subject}-Line", record("Line", price="Money"), references=[reference("Money", 1)])
+    order, route = record("Order", line="Line", total="Money"), f"POST /subjects/{subject}/versions"
+    line_first = body(order, references=[reference("Line", 1), reference("Money", 2)])
+    money_first = body(order, references=[reference("Money", 2), reference("Line", 1)])
+
+    assert "Money would be ignored" in ask(route, line_first)[1]["message"]
+    assert "normalization sorts its references" in ask(f"{route}?normalize=true", money_first)[1]["message"]
+    assert ask(route, money_first)[0] == 200
+
+    # A schema that was stored without the check can be registered again.
+    ask(f"PUT /config/{subject}-old", {"validateNewSchemas": False})
+    known = ask(f"POST /subjects/{subject}-old/versions", line_first)[1]["id"]
+    ask(f"PUT /config/{subject}-old", {"validateNewSchemas": True})
+    assert ask(f"POST /subjects/{subject}-old/versions", line_first)[1]["id"] == known

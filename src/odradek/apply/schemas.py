@@ -164,7 +164,7 @@ def _referenced(
             texts[one.name] = coming[one.subject].text
         else:
             registered = registry.referenced(with_versions(registry, replace(schema, references=(one,))))
-            texts |= {name: found.text for name, found in registered.items()}
+            texts |= {name: found.text for name, found in registered.items() if name not in texts}
     return texts
 
 

@@ -16,6 +16,7 @@ from odradek.registry.core.registration import (
     candidates,
     check_mode,
     check_reference_types,
+    check_references_apply,
     filled_in,
     is_same,
     new_version,
@@ -184,7 +185,11 @@ class Registry:
             parsed = await self._schemas.read(replace(content, schema=tagged), texts, is_new=is_new)
         if config.validate_fields and not is_import:
             check_field_names(parsed)
-        return _as_kept(content, parsed, normalize=not is_import and (normalize or bool(config.normalize))), parsed
+        kept = _as_kept(content, parsed, normalize=not is_import and (normalize or bool(config.normalize)))
+        # A client must still be able to register a schema that its subject already has.
+        if is_new and content.references and not any(is_same(kept, old.content) for old in self.state.versions(subject)):
+            check_references_apply(self.state, context_of(subject), content.references, kept.references)
+        return kept, parsed
 
     async def _incompatible(
         self, versions: Sequence[SchemaVersion], content: Content, parsed: ParsedSchema, config: SubjectConfig

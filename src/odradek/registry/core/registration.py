@@ -96,33 +96,75 @@ def check_reference_types(state: State, subject: str, content: Content) -> None:
             raise invalid_schema(f"the reference {reference.name} has type {found.content.schema_type}, not {content.schema_type}")
 
 
+def check_references_apply(state: State, context: str, given: tuple[Reference, ...], stored: tuple[Reference, ...]) -> None:
+    """Reject a new schema if one of its references would be ignored. `stored` differs from `given` if normalization has sorted it.
+
+    A name resolves to the first version that is found. Stored schemas rely on that, so a later reference cannot take precedence.
+    """
+    resolved = _referenced_versions(state, context, given, deleted=False)
+    for reference in given:
+        wanted = _version_of(state, context, reference, deleted=False)
+        used = resolved[reference.name]
+        if not _is_interchangeable(state, wanted, used):
+            raise invalid_schema(
+                f"its reference to version {wanted.version} of {wanted.subject} as {reference.name} would be ignored, because an earlier "
+                f"reference uses version {used.version} of {used.subject} under that name; "
+                "use one version in both, or list this reference first"
+            )
+    if stored == given:
+        return
+    for name, used in _referenced_versions(state, context, stored, deleted=False).items():
+        wanted = resolved.get(name, used)
+        if not _is_interchangeable(state, wanted, used):
+            raise invalid_schema(
+                f"normalization sorts its references, so {name} would be version {used.version} of {used.subject} instead of version "
+                f"{wanted.version} of {wanted.subject}; use one version in all references, or register it without normalization"
+            )
+
+
+def _is_interchangeable(state: State, first: SchemaVersion, second: SchemaVersion) -> bool:
+    def texts_of(version: SchemaVersion) -> tuple[str, dict[str, str]]:
+        return version.content.schema, reference_texts(state, context_of(version.subject), version.content.references, deleted=True)
+
+    return (first.subject, first.version) == (second.subject, second.version) or texts_of(first) == texts_of(second)
+
+
 def reference_texts(state: State, context: str, references: tuple[Reference, ...], *, deleted: bool) -> dict[str, str]:
     """Return the texts of all transitively referenced schemas by name, with dependencies first.
 
     Raises:
         Refusal: a referenced version does not exist, or is soft-deleted and `deleted` is not set.
     """
-    texts: dict[str, str] = {}
+    return {name: version.content.schema for name, version in _referenced_versions(state, context, references, deleted=deleted).items()}
+
+
+def _referenced_versions(state: State, context: str, references: tuple[Reference, ...], *, deleted: bool) -> dict[str, SchemaVersion]:
+    versions: dict[str, SchemaVersion] = {}
     opened: set[str] = set()
     # Iterate, because a long chain of references must not cause a RecursionError.
     waiting: list[tuple[str, Reference, SchemaVersion | None]] = [(context, one, None) for one in reversed(references)]
     while waiting:
         where, reference, done = waiting.pop()
         if done is not None:
-            texts.setdefault(reference.name, done.content.schema)
+            versions.setdefault(reference.name, done)
             continue
         if reference.name in opened:
             continue
         opened.add(reference.name)
         if len(opened) > REFERENCES_MAX:
             raise invalid_schema(f"it refers to more than {REFERENCES_MAX} schemas")
-        subject = in_context(where, reference.subject)
-        version = state.latest(subject) if reference.version == LATEST else state.version(subject, reference.version)
-        if version is None or (version.is_deleted and not deleted):
-            raise invalid_schema(f"it refers to version {reference.version} of {subject} as {reference.name}, which does not exist")
+        version = _version_of(state, where, reference, deleted=deleted)
         waiting.append((where, reference, version))
-        waiting += [(context_of(subject), one, None) for one in reversed(version.content.references)]
-    return texts
+        waiting += [(context_of(in_context(where, reference.subject)), one, None) for one in reversed(version.content.references)]
+    return versions
+
+
+def _version_of(state: State, context: str, reference: Reference, *, deleted: bool) -> SchemaVersion:
+    subject = in_context(context, reference.subject)
+    version = state.latest(subject) if reference.version == LATEST else state.version(subject, reference.version)
+    if version is None or (version.is_deleted and not deleted):
+        raise invalid_schema(f"it refers to version {reference.version} of {subject} as {reference.name}, which does not exist")
+    return version
 
 
 def is_same(one: Content, other: Content, *, ignores_unsaid: bool = False) -> bool:

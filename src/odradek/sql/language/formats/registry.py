@@ -142,7 +142,8 @@ class MemoryRegistry:
         found: dict[str, Schema] = {}
         for reference in schema.references:
             inner = self._schemas[self._subjects[reference.subject][reference.version - 1]]
-            found |= {**self.referenced(inner), reference.name: inner}
+            reached = {**self.referenced(inner), reference.name: inner}
+            found |= {name: referred for name, referred in reached.items() if name not in found}
         return found
 
     def versions(self, subject: str) -> Sequence[Schema]:

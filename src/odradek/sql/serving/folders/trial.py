@@ -70,9 +70,10 @@ class _TrialRegistry(PrivateRegistry):
         found: dict[str, Schema] = {}
         for reference in schema.references:
             if schema in self._planned.values() and (inner := self._planned.get(reference.subject)):
-                found |= {**self.referenced(inner), reference.name: inner}
+                reached: Mapping[str, Schema] = {**self.referenced(inner), reference.name: inner}
             else:
-                found |= super().referenced(replace(schema, references=(reference,)))
+                reached = super().referenced(replace(schema, references=(reference,)))
+            found |= {name: referred for name, referred in reached.items() if name not in found}
         return found
 
     def register(self, subject: str, schema: Schema) -> int:
