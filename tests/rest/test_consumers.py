@@ -3,6 +3,7 @@
 import pytest
 
 from odradek.client.blocking import Producer
+from odradek.rest.consume import instance as instance_module
 from tests.rest.proxy import running
 from tests.support.polling import wait_until
 
@@ -81,6 +82,24 @@ def test_rebalance_hands_over_pending_records(kafka, proxy):
     assert len(records) <= 61
     for url in urls:
         proxy.delete(url)
+
+
+def test_crashed_client_delays_only_its_own_partitions(kafka, monkeypatch):
+    monkeypatch.setattr(instance_module, "REBALANCE_CHECK_S", 0.05)
+    topic = kafka.create_topic(partitions=2)
+    with running(kafka.bootstrap, {"consumer.heartbeat.interval.ms": "100"}) as proxy:
+        proxy.produce(topic, [{"value": number, "partition": number} for number in range(2)])
+        crashed = proxy.subscribe(topic, settings={"fetch.min.bytes": 2, "consumer.request.timeout.ms": 60_000})
+        assert len(proxy.read(crashed, 2)) == 2
+        proxy.shift_s += instance_module.REBALANCE_GRACE_S
+
+        # The crashed client never confirmed its response, so that is delivered again.
+        replacement = proxy.subscribe(topic)
+        (record,) = proxy.read(replacement)
+        assert record["offset"] == 0
+
+        # A client that was only slow continues with its remaining partition.
+        assert [(other["partition"], other["offset"]) for other in proxy.read(crashed)] == [(1 - record["partition"], 0)]
 
 
 def test_manual_assignment_seeks_and_commits(proxy, topic):

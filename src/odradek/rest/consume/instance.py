@@ -2,6 +2,9 @@
 
 A polled record stays pending until its response has been written to an open connection, and no commit of the positions passes a pending
 record. Auto-commit covers a response only when the caller returns: with the next read, a change of partitions, or the instance's deletion.
+
+A consumer takes part in a rebalance only while it polls, and the whole group waits for it. An instance whose caller has stopped reading
+therefore polls in the background during a rebalance. It then commits only up to its last response, which the caller may not have processed.
 """
 
 from __future__ import annotations
@@ -28,6 +31,9 @@ from odradek.rest.schemas import in_thread
 log = logging.getLogger("odradek.rest")
 
 READ_RECORDS_MAX: Final = 20_000
+# A rebalance waits this long after a read for the caller's next one, so that a working caller can finish and commit its records.
+REBALANCE_GRACE_S: Final = 10.0
+REBALANCE_CHECK_S: Final = 0.5
 
 
 @final
@@ -47,9 +53,19 @@ class ConsumerInstance:
         self._checked: tuple[set[str], float] = set(), 0.0
         self._pending: list[ConsumerRecord] = []
         self._auto_committed: dict[TopicPartition, OffsetAndMetadata] = {}
+        # For the partitions of the last response: the offset up to which the caller is known to have processed them.
+        self._confirmed: dict[TopicPartition, OffsetAndMetadata] = {}
+        # When the last read ended. None until the first read of a subscription, which joins the group.
+        self._read_s: float | None = None
+        self._rebalancer: asyncio.Task[None] | None = None
+        self._is_polling_in_background = False
+        self._background_error: OdradekError | None = None
 
     async def close(self) -> None:
         self._auto_commits = False
+        if self._rebalancer is not None:
+            self._rebalancer.cancel()
+            await asyncio.wait([self._rebalancer])
         await self.consumer.close(timeout_s=CLOSE_S)
 
     async def subscribe(self, topics: list[str], matches: Callable[[str], object] | None) -> None:
@@ -61,11 +77,39 @@ class ConsumerInstance:
         if topics != self.topics:
             await self.consumer.subscribe(topics, on_revoked=self._release, on_lost=self._forget)
         self.topics, self._matches, self._matched_s = topics, matches, self._caller.now_s()
+        if self._rebalancer is None:
+            self._rebalancer = asyncio.create_task(self._rebalance_while_idle(), name="rebalance an idle consumer instance")
+
+    async def _rebalance_while_idle(self) -> None:
+        while True:
+            await asyncio.sleep(REBALANCE_CHECK_S)
+            if self._is_delaying_a_rebalance():
+                async with self.lock:
+                    await self._poll_in_background()
+
+    def _is_delaying_a_rebalance(self) -> bool:
+        if self._read_s is None or self.lock.locked() or self._caller.now_s() - self._read_s < REBALANCE_GRACE_S:
+            return False
+        # An evicted member delays no other, and must not take partitions again until its caller returns.
+        return self.consumer._is_assignment_changing() and not self.consumer.membership.is_lost
+
+    async def _poll_in_background(self) -> None:
+        self._is_polling_in_background = True
+        try:
+            self.consumer.pause(self.consumer.assignment)
+            # Newly assigned partitions are not paused yet.
+            records = await self.consumer.get_many(timeout_s=0)
+            self._pending += records
+        except OdradekError as error:
+            self._background_error = error
+        finally:
+            self._is_polling_in_background = False
 
     async def unsubscribe(self) -> None:
         await self.auto_commit()
         await self.consumer.unsubscribe()
         self.topics, self._matches, self._pending, self._auto_committed = None, None, [], {}
+        self._confirmed, self._read_s, self._background_error = {}, None, None
 
     async def assign(self, partitions: Collection[TopicPartition]) -> None:
         if self.topics is not None:
@@ -80,6 +124,7 @@ class ConsumerInstance:
     def seek(self, offsets: Mapping[TopicPartition, int]) -> None:
         self.check_assigned(offsets)
         self._forget(offsets)
+        self._background_error = None
         for partition, offset in offsets.items():
             self.consumer.seek(partition, offset)
 
@@ -97,6 +142,7 @@ class ConsumerInstance:
                 self.consumer.seek(partition, offset)
                 self._auto_committed.pop(partition, None)
         self._pending = [one for one in self._pending if (one.topic, one.partition) not in gone]
+        self._confirmed = {partition: offset for partition, offset in self._confirmed.items() if partition not in gone}
 
     def delivered_offsets(self) -> dict[TopicPartition, OffsetAndMetadata]:
         offsets = self.consumer.offsets_to_commit()
@@ -105,8 +151,17 @@ class ConsumerInstance:
                 offsets[partition] = OffsetAndMetadata(one.offset)
         return offsets
 
+    async def commit(self, offsets: Mapping[TopicPartition, OffsetAndMetadata]) -> None:
+        await self.consumer.commit(offsets)
+        self._confirmed |= {partition: offset for partition, offset in offsets.items() if partition in self._confirmed}
+
     async def auto_commit(self) -> None:
-        changed = {one: offset for one, offset in self.delivered_offsets().items() if self._auto_committed.get(one) != offset}
+        offsets = self.delivered_offsets()
+        if self._is_polling_in_background:
+            offsets = {partition: self._confirmed.get(partition, offset) for partition, offset in offsets.items()}
+        else:
+            self._confirmed = {}
+        changed = {one: offset for one, offset in offsets.items() if self._auto_committed.get(one) != offset}
         if self._auto_commits and changed:
             try:
                 await self.consumer.commit(changed)
@@ -118,7 +173,16 @@ class ConsumerInstance:
         """Return the next records with their JSON, up to one that cannot be decoded. They stay pending until `mark_delivered`."""
         if self.topics is None and not self.consumer.assignment:
             raise RestError(ILLEGAL_STATE, "Illegal state: this consumer has neither a subscription nor assigned partitions")
+        try:
+            return await self._read(wait_s, bytes_max)
+        finally:
+            self._read_s = None if self.topics is None else self._caller.now_s()
+
+    async def _read(self, wait_s: float, bytes_max: int) -> list[tuple[ConsumerRecord, bytes]]:
         await self.auto_commit()
+        if self._background_error is not None:
+            error, self._background_error = self._background_error, None
+            raise error
         if self._matches is not None and self._caller.now_s() - self._matched_s > TOPIC_CACHE_S:
             await self.subscribe([], self._matches)
         await self._check_authorized(wait_s)
@@ -137,6 +201,9 @@ class ConsumerInstance:
         self._checked = names, now_s
 
     def mark_delivered(self, records: Collection[ConsumerRecord]) -> None:
+        for record in records:
+            if (record.topic, record.partition) not in self._confirmed:
+                self._confirmed[TopicPartition(record.topic, record.partition)] = OffsetAndMetadata(record.offset)
         delivered = set(map(id, records))
         self._pending = [one for one in self._pending if id(one) not in delivered]
 

@@ -172,7 +172,7 @@ async def commit(call: Call) -> object:
     given = (await call.json(Offsets)).offsets
     async with _instance(call) as instance:
         offsets = {one.key: OffsetAndMetadata(one.offset + 1, one.metadata or "") for one in given or ()}
-        await instance.consumer.commit(instance.delivered_offsets() if given is None else offsets)
+        await instance.commit(instance.delivered_offsets() if given is None else offsets)
     return []
 
 
