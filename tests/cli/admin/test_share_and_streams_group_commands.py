@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from odradek.base.error_codes import ErrorCode
 from odradek.broker.handlers import describe_share_group_offsets
 from odradek.cli.main import main
 from odradek.cli.problems import ExitCode
+from odradek.client import Admin
 from odradek.client.admin import any_type
+from odradek.client.admin.core.config_calls import Resource
 from odradek.client.errors import OperationTimedOut
+from odradek.config.resource_type import ResourceType
 from odradek.coordinator.shard import Refusal
 from tests.broker.groups.test_streams_group_requests import heartbeat
 from tests.broker.share_state.share_wire import ShareWire
@@ -86,6 +91,27 @@ def test_group_commands_on_a_share_group(node, shell):
     assert shell("group", "delete-offsets", "workers", "--topic", "orders", "--yes").code == ExitCode.DONE
     assert shell("group", "describe", "workers", "-o", "json").rows[0]["partitions"] == []
     assert shell("group", "delete", "workers", "--yes").code == ExitCode.DONE
+
+
+def test_reset_offsets_prepares_a_new_share_group(node, shell):
+    async def configure():
+        async with Admin(f"127.0.0.1:{node.port}") as admin:
+            (await admin.settings.alter({Resource(ResourceType.GROUP, "configured"): {"share.auto.offset.reset": "earliest"}})).all()
+
+    def reset(group, *flags):
+        return shell("group", "reset-offsets", group, "--topic", "orders:0", "--to-offset", "2", "--yes", *flags)
+
+    asyncio.run(configure())
+    for group, flags in {"typed": ("--type", "share"), "configured": ()}.items():
+        assert reset(group, *flags).code == ExitCode.DONE
+        assert shell("group", "describe", group).table[-2:] == [
+            ["topic", "partition", "start_offset", "log_end_offset", "lag"],
+            ["orders", "0", "2", "5", "3"],
+        ]
+    assert reset("plain").code == ExitCode.DONE
+    assert "exists as a classic group" in reset("plain", "--type", "share").err
+    assert "exists as a share group" in reset("typed", "--type", "consumer").err
+    assert shell("group", "delete", "typed", "configured", "plain", "--yes").code == ExitCode.DONE
 
 
 def test_all_topics_includes_share_partitions_without_a_start_offset_unless_the_target_is_relative(node, shell):

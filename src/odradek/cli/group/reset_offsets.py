@@ -2,7 +2,7 @@
 
 The command shows the new offsets and commits them after confirmation or with `--yes` (Kafka's `--execute`). `--dry-run` only shows them. A
 group with members is rejected, because the members would overwrite the new offsets with their next commit. For a share group,
-the command sets the start offsets.
+the command sets the start offsets. A group that does not exist is created with the type that `--type` or its group settings specify.
 """
 
 from __future__ import annotations
@@ -28,6 +28,7 @@ from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.topic.protection import add_force_argument, check_group_change
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.any_type import describe_groups, share_starts
+from odradek.client.admin.core.config_calls import Resource
 from odradek.client.admin.core.group_description import SHARE
 from odradek.client.admin.core.offset_calls import CommittedByPartition, ErrorByPartition
 from odradek.client.admin.core.offset_plan import (
@@ -41,7 +42,8 @@ from odradek.client.admin.core.offset_plan import (
     ToOffset,
     ToTimestamp,
 )
-from odradek.client.errors import ClientError, DeadlinePassed, NoBrokerReached, Refused
+from odradek.client.errors import ClientError, DeadlinePassed, NoBrokerReached, Refused, UnsupportedByBroker
+from odradek.config.resource_type import ConfigSource, ResourceType
 
 CSV: Final = "csv"
 _COLUMNS: Final = ("group", "topic", "partition", "current_offset", "new_offset")
@@ -76,6 +78,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     where.add_argument("--by-duration", type=span_type(unit=None), metavar="SPAN", help="this long ago: 90m, 7d, PT2H")
     where.add_argument("--from-file", type=Path, metavar="FILE", help="CSV, as -o csv prints it")
+    parser.add_argument(
+        "--type",
+        type=str.lower,
+        choices=("consumer", "share"),
+        help="the type of a new group; by default share if the group has a share.* setting, else consumer",
+    )
     add_force_argument(parser)
     add_cluster_arguments(parser, outputs=(*OUTPUTS, CSV))
     add_change_arguments(parser)
@@ -142,6 +150,8 @@ async def _plans(
     """Return the offsets to commit for each group, and the failures of rejected groups. Changes nothing."""
     described_groups = await describe_groups(admin, group_ids)
     shared = [group_id for group_id, group in described_groups.done.items() if group.type == SHARE]
+    missing = [group_id for group_id, error in described_groups.refused.items() if _is_missing(error)]
+    new_shared = await _new_share_groups(admin, missing, options.type)
     committed = (await admin.committed_offsets([group_id for group_id in group_ids if group_id not in shared])).all()
     # --all-topics includes a share group's partitions that have no start offset yet, unless the target is relative to that offset.
     is_absolute = not isinstance(options.target, ToCurrent | ShiftBy)
@@ -152,9 +162,11 @@ async def _plans(
     for group_id in group_ids:
         try:
             refusal = described_groups.refused.get(group_id)
-            # A missing group is fine, because the first commit creates it.
-            if refusal is not None and not (isinstance(refusal, Refused) and refusal.code == ErrorCode.GROUP_ID_NOT_FOUND):
+            # A missing group is fine, because storing its offsets creates it.
+            if refusal is not None and not _is_missing(refusal):
                 raise refusal
+            if refusal is None and options.type is not None and (options.type == "share") != (group_id in shared):
+                raise ClientError(f"it exists as a {described_groups.done[group_id].type.lower()} group; omit --type, or delete the group")
             if refusal is None and described_groups.done[group_id].has_members:
                 group = described_groups.done[group_id]
                 error = Refused(ErrorCode.NON_EMPTY_GROUP, f"it is {group.state}, and its members would overwrite the offsets")
@@ -162,7 +174,7 @@ async def _plans(
                 continue
             plan = await _plan(admin, options, group_id, committed[group_id], given)
             current = {partition: one for partition, one in committed[group_id].items() if one.offset >= 0}
-            plans.append(_GroupPlan(group_id, current, plan, is_share_group=group_id in shared))
+            plans.append(_GroupPlan(group_id, current, plan, is_share_group=group_id in shared or group_id in new_shared))
         except (DeadlinePassed, NoBrokerReached):
             raise
         except ClientError as error:
@@ -171,6 +183,26 @@ async def _plans(
         for warning in one.plan.warnings:
             print(f"warning: {warning}", file=sys.stderr)
     return plans, failures
+
+
+def _is_missing(error: ClientError) -> bool:
+    return isinstance(error, Refused) and error.code == ErrorCode.GROUP_ID_NOT_FOUND
+
+
+async def _new_share_groups(admin: AdminClient, missing: list[str], given_type: str | None) -> list[str]:
+    """Return the missing groups that are to be created as share groups."""
+    if given_type is not None or not missing:
+        return missing if given_type == "share" else []
+    # A group whose settings the user may not describe, or a broker without group settings, gets a consumer group.
+    try:
+        described = await admin.settings.describe([Resource(ResourceType.GROUP, group_id) for group_id in missing])
+    except (Refused, UnsupportedByBroker):
+        return []
+    return [
+        resource.name
+        for resource, settings in described.done.items()
+        if any(name.startswith("share.") and value.source == ConfigSource.GROUP for name, value in settings.items())
+    ]
 
 
 async def _plan(
