@@ -12,6 +12,7 @@ from typing import cast
 
 from odradek.base.clock import ManualClock
 from odradek.base.identifiers import Uuid
+from odradek.broker.access.cluster_connections import ClusterConnections
 from odradek.broker.access.mutation_quotas import MutationQuotas
 from odradek.broker.access.permissions import Access
 from odradek.broker.background import Tasks
@@ -141,6 +142,7 @@ class SmallNode:
         self.standby = None
         self.telemetry = ClientTelemetry()
         self.mutations = MutationQuotas(self.settings, self.clock)
+        self.cluster_connections = ClusterConnections(None)
         self.replay(
             RegisterBrokerRecord(
                 broker_id=NODE_ID, end_points=[BrokerEndpoint(name=PLAINTEXT, host="broker-1", port=9092)], rack="cellar", fenced=True

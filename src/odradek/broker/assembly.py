@@ -508,7 +508,7 @@ class NodeRun:
             metered = metered_paths(paths, quotas, dispatching.serve_by_handler, self._loop.call_later) if is_any_set else paths
             points.use_paths(metered)
 
-        quotas = ClientQuotas(self._settings, self._clock, on_quotas, self._server.limit_addresses)
+        quotas = ClientQuotas(self._settings, self._clock, node.cluster_connections, on_quotas, self._server.limit_addresses)
         self._publisher.add(quotas)
         dispatcher = self._metrics.timed(dispatching, self._turn, node)
         if self._before_dispatch is not None:

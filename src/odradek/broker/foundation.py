@@ -9,6 +9,7 @@ from collections.abc import Mapping
 
 from odradek.base.identifiers import NodeId, random_uuid
 from odradek.base.quick_dataclass import dataclass
+from odradek.broker.access.cluster_connections import ClusterConnections
 from odradek.broker.access.mutation_quotas import MutationQuotas
 from odradek.broker.access.permissions import Access
 from odradek.broker.cluster_view.auto_topic_creation import AutoTopicCreation
@@ -84,6 +85,7 @@ def lay_foundation(
     partitions = PartitionRegistry(node_id, logs, purgatory, configuration.log_configuration, assignments.note, watch.begin)
     mutations = MutationQuotas(settings, resources.clock)
     publisher.add(mutations)
+    access = _access(settings, publisher)
     node = Node(
         node_id=NodeId(node_id),
         cluster_id=logs.cluster_id,
@@ -106,7 +108,8 @@ def lay_foundation(
         ),
         auto_topics=AutoTopicCreation(settings, publisher, link),
         mutations=mutations,
-        access=_access(settings, publisher),
+        access=access,
+        cluster_connections=ClusterConnections(access),
     )
     return Foundation(
         logs=logs,

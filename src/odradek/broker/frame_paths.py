@@ -135,6 +135,7 @@ def _share_path(node: Node, parts: CoordinatorParts, cold_reads: ColdReads, remo
             node=parts,
             persister=node.share_state,
             controller=cast("ControllerLine", node.controller),
+            producer_ids=node.producer_ids,
             endpoints=node.endpoints,
             access=node.access,
             cold_reads=cold_reads,

@@ -21,6 +21,7 @@ from odradek.broker.requests.slices import Slices
 from odradek.config.settings import Settings
 
 if TYPE_CHECKING:
+    from odradek.broker.access.cluster_connections import ClusterConnections
     from odradek.broker.access.mutation_quotas import MutationQuotas
     from odradek.broker.access.permissions import Access
     from odradek.broker.authentication.credential_watch import CredentialWatch
@@ -111,6 +112,7 @@ class Node:
     remote_times: RemoteTimes | None = None
     remote_reads: RemoteReads | None = None
     mutations: MutationQuotas
+    cluster_connections: ClusterConnections
     # None without `authorizer.class.name`, in which case all requests are allowed.
     access: Access | None = None
     slices: Slices = field(default_factory=Slices)

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator
+from contextlib import ExitStack, closing
 
 import pytest
 
 from odradek.base.error_codes import ErrorCode
 from odradek.broker.quorum.controller_link import ControllerLink
+from odradek.config.broker.security_settings import STANDARD_AUTHORIZER
+from odradek.net.peer_client import SOFTWARE_NAME
 from odradek.protocol.messages.alter_client_quotas import (
     AlterClientQuotasRequest,
     AlterClientQuotasRequestEntityData,
@@ -17,12 +20,14 @@ from odradek.protocol.messages.alter_client_quotas import (
     OpData,
 )
 from odradek.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
+from odradek.protocol.messages.create_acls import AclCreation, CreateAclsRequest, CreateAclsResponse
 from odradek.protocol.messages.create_topics import CreatableTopic, CreateTopicsRequest, CreateTopicsResponse
 from odradek.protocol.messages.fetch import FetchPartition, FetchRequest, FetchResponse, FetchTopic
 from odradek.protocol.messages.metadata import MetadataRequest, MetadataResponse
 from odradek.protocol.messages.produce import PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData
 from odradek.records.builder import encode_batch
 from odradek.records.record import Record
+from odradek.security.acl import CLUSTER_NAME, AclOperation, ResourceKind
 from tests.support.node_in_process import NodeInProcess
 from tests.support.polling import Deadline
 from tests.support.wire_client import WireClient
@@ -189,3 +194,26 @@ def test_connections_are_closed_when_their_address_opens_too_many_a_second(node:
     assert is_served(client)
     for one in fast:
         one.close()
+
+
+def test_only_a_node_with_cluster_action_is_exempt() -> None:
+    settings = {"authorizer.class.name": STANDARD_AUTHORIZER, "allow.everyone.if.no.acl.found": "true"}
+    with NodeInProcess(SETTINGS | settings) as node, ExitStack() as stack:
+
+        def connect(software_name: str) -> WireClient:
+            client = stack.enter_context(closing(node.client()))
+            client.request(ApiVersionsRequest(software_name, "1"), ApiVersionsResponse, 3)
+            return client
+
+        admin, peer = connect("test"), connect(SOFTWARE_NAME)
+        admin.request(CreateTopicsRequest([CreatableTopic("orders", 1, 1)]), CreateTopicsResponse, 7)
+        limit(admin, "producer_byte_rate", 100.0)
+        limit(admin, "consumer_byte_rate", 100.0)
+        assert [produce(peer).throttle_time_ms for _ in range(3)] == [0, 0, 0]
+        assert size_of(fetch(peer)) > 3 * len(VALUE)
+        assert produce(connect("test")).throttle_time_ms > 0
+
+        denial = AclCreation(ResourceKind.CLUSTER, CLUSTER_NAME, 3, "User:ANONYMOUS", "*", AclOperation.CLUSTER_ACTION, 2)
+        assert admin.request(CreateAclsRequest([denial]), CreateAclsResponse, 3).results[0].error_code == ErrorCode.NONE
+        assert produce(peer).throttle_time_ms > 0
+        assert produce(connect(SOFTWARE_NAME)).throttle_time_ms > 0

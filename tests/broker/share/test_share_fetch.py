@@ -11,6 +11,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import Uuid
 from odradek.broker.cluster_view.leader_hints import LeaderEndpoint
 from odradek.broker.metrics.address import MetricsAddress
+from odradek.broker.quorum.broker_peers import BrokerPeers
 from odradek.broker.share.acknowledgements import ACCEPT, REJECT, RELEASE
 from odradek.broker.share.exchange import UNKNOWN_PARTITIONS_MAX
 from odradek.broker.share.response import PartitionOutcome, share_fetch_pieces
@@ -173,6 +174,44 @@ def test_dead_letter_topic_is_created_if_that_is_enabled(make):
     a.poll((0, 0, REJECT))
 
     wait_until(lambda: queue.records_of("dlq.jobs"))
+
+
+def test_dead_letters_do_not_use_the_default_quota(make):
+    queue = make({DLQ: "dlq.jobs", COPY: "true"}, {"errors.deadletterqueue.auto.create.topics.enable": "true"})
+    queue.produce(bytes(500_000), bytes(500_000))
+    limit(queue.connect(), "producer_byte_rate", 1_000.0, kind="user")
+    a = Member(queue)
+    a.fetch()
+    for offset in range(2):
+        a.poll((offset, offset, REJECT))
+        wait_until(lambda offset=offset: len(queue.records_of("dlq.jobs")) > offset)
+
+    data = TopicProduceData("jobs", partition_data=[PartitionProduceData(0, encode_batch([Record(0, 1_000, None, b"small")]))])
+    assert queue.connect().request(ProduceRequest(None, -1, 5_000, [data]), ProduceResponse, 9).throttle_time_ms == 0
+
+
+def test_dead_letter_is_not_duplicated_when_its_write_times_out(make, monkeypatch):
+    request, writes = BrokerPeers.request, []
+
+    async def lose_first_response(self, broker_id, api, *arguments):
+        response = await request(self, broker_id, api, *arguments)
+        if api is ProduceRequest:
+            writes.append(response)
+            if len(writes) == 1:
+                raise TimeoutError
+        return response
+
+    monkeypatch.setattr(BrokerPeers, "request", lose_first_response)
+    queue = make({DLQ: "dlq.jobs", COPY: "true"}, {"errors.deadletterqueue.auto.create.topics.enable": "true"})
+    queue.produce(b"first", b"second")
+    a = Member(queue)
+    a.fetch()
+    a.poll((0, 0, REJECT))
+    wait_until(lambda: writes)
+    a.poll((1, 1, REJECT))
+
+    wait_until(lambda: b"second" in [record.value for record in queue.records_of("dlq.jobs")])
+    assert [record.value for record in queue.records_of("dlq.jobs")] == [b"first", b"second"]
 
 
 def test_setting_a_dead_letter_topic_requires_write_on_it(make):

@@ -38,6 +38,20 @@ def test_cluster_without_a_standby_stores_nothing_about_one():
     pair.run(scenario)
 
 
+def test_default_fetch_quota_does_not_throttle_the_standby():
+    pair = Pair()
+
+    async def scenario():
+        await pair.start(orders=NewTopic(1))
+        async with pair.east.admin() as admin:
+            (await admin.quotas.alter({(("user", None),): {"consumer_byte_rate": 10.0}})).all()
+        for _ in range(3):
+            await write(pair.east, "x" * 50_000)
+            await pair.west.catch_up()
+
+    pair.run(scenario)
+
+
 def test_standby_follows_topics_settings_and_quotas():
     pair = Pair((1, 3), east={"log.retention.hours": "1000"}, west={"message.max.bytes": "5000"})
 

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from unittest.mock import patch
 
 from odradek.broker.share import share_partition
-from odradek.broker.share.dead_letter_queue import DeadLetterQueue
+from odradek.broker.share.dead_letter_producer import DeadLetterProducer
 from odradek.broker.share.in_flight import ACKNOWLEDGED, ACQUIRED, AVAILABLE
 from odradek.broker.share.share_partition import SharePartition
 from tests.simulator.share_simulation import simulate_share_group
@@ -21,7 +21,7 @@ def dead_letters_are_archived_without_a_write() -> Iterator[None]:
     async def produce_nothing(*_: object) -> None:
         return
 
-    with patch.object(DeadLetterQueue, "_produce", produce_nothing):
+    with patch.object(DeadLetterProducer, "send", produce_nothing):
         yield
 
 

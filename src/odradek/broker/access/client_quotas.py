@@ -19,6 +19,7 @@ from odradek.security.quota_keys import CONSUMER_BYTE_RATE, CONTROLLER_MUTATION_
 from odradek.security.quotas import MS_PER_S, AddressRates, ClientRate, LimitTable
 
 if TYPE_CHECKING:
+    from odradek.broker.access.cluster_connections import ClusterConnections
     from odradek.metadata.delta import MetadataDelta
     from odradek.metadata.image import MetadataImage
 
@@ -33,13 +34,30 @@ _KEYS: Final = (PRODUCER_BYTE_RATE, CONSUMER_BYTE_RATE, REQUEST_PERCENTAGE)
 class ClientQuotas:
     """Records client usage and computes throttle times."""
 
-    __slots__ = ("_clock", "_is_active", "_on_addresses", "_on_change", "_quotas", "_rates", "_tables", "_window_ms", "_windows_max")
+    __slots__ = (
+        "_clock",
+        "_cluster_connections",
+        "_is_active",
+        "_on_addresses",
+        "_on_change",
+        "_quotas",
+        "_rates",
+        "_tables",
+        "_window_ms",
+        "_windows_max",
+    )
 
     def __init__(
-        self, settings: Settings, clock: Clock, on_change: Callable[[bool], None], on_addresses: Callable[[AddressRates], None]
+        self,
+        settings: Settings,
+        clock: Clock,
+        cluster_connections: ClusterConnections,
+        on_change: Callable[[bool], None],
+        on_addresses: Callable[[AddressRates], None],
     ) -> None:
         """`on_change` receives whether any client quota exists. `on_addresses` receives the per-IP connection quotas."""
         self._clock = clock
+        self._cluster_connections = cluster_connections
         self._on_change = on_change
         self._on_addresses = on_addresses
         self._windows_max = settings[QUOTA_WINDOW_NUM]
@@ -61,6 +79,10 @@ class ClientQuotas:
         if is_active != self._is_active:
             self._is_active = is_active
             self._on_change(is_active)
+
+    def is_exempt(self, connection_id: int, identity: ClientIdentity) -> bool:
+        """Whether a connection belongs to a node or a standby cluster, whose requests are neither counted nor throttled."""
+        return self._cluster_connections.is_exempt(connection_id, identity)
 
     def record(self, key: str, identity: ClientIdentity, client_id: str | None, amount: float) -> int:
         """Record `amount` of usage, and return the throttle time in milliseconds."""

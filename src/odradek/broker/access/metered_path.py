@@ -3,7 +3,7 @@
 The response is sent immediately with the throttle time (KIP-219). A throttled consumer gets an empty response and repeats the fetch. If a
 single response exceeds the quota, as a large batch can, it is sent anyway, because the consumer could not make progress otherwise.
 A throttled share consumer gets its response, because its records are already locked and its acknowledgements applied.
-Followers are exempt, because replication has separate quotas.
+Followers are exempt, because replication has separate quotas. So are the other requests of nodes and standbys (`cluster_connections`).
 
 mypyc compiles this module; it also runs interpreted.
 """
@@ -87,8 +87,9 @@ class MeteredPath(FramePath):
         """Serve the frame, and throttle the client if it exceeds a quota."""
         frame = data[start:end]
         header, position = decode_request_header(frame, 0)
-        is_consumer = self._api_key == api_keys.FETCH and not _is_follower(frame, position, header)
-        is_share_consumer = self._api_key == api_keys.SHARE_FETCH
+        is_exempt = self._quotas.is_exempt(connection.connection_id, connection.identity)
+        is_consumer = self._api_key == api_keys.FETCH and not is_exempt and not _is_follower(frame, position, header)
+        is_share_consumer = self._api_key == api_keys.SHARE_FETCH and not is_exempt
         if is_consumer or is_share_consumer:
             frame = _limited(frame, position, header, self._quotas.fetch_bytes_max(connection.identity, header.client_id))
         queued_before = len(connection.outgoing)
@@ -97,7 +98,10 @@ class MeteredPath(FramePath):
         if self._path is None or not self._path.handle(connection, frame, 0, len(frame)):
             self._serve(connection, frame)
         spent = (time.perf_counter_ns() - began_ns) / NS_PER_PERCENT_SECOND
-        if self._api_key == api_keys.WRITE_TXN_MARKERS or (self._api_key == api_keys.FETCH and not is_consumer):
+        if self._api_key == api_keys.API_VERSIONS:
+            # This request is the one that identifies a node.
+            is_exempt = self._quotas.is_exempt(connection.connection_id, connection.identity)
+        if is_exempt or self._api_key == api_keys.WRITE_TXN_MARKERS or (self._api_key == api_keys.FETCH and not is_consumer):
             return True
 
         def finish(pieces: Pieces) -> Pieces:

@@ -49,6 +49,7 @@ def handle(node: Node, request: ApiVersionsRequest, context: RequestContext) -> 
     is_misrouted = request.cluster_id is not None and (request.cluster_id, request.node_id) != (node.cluster_id, node.node_id)
     if is_misrouted and not for_controller:
         return ApiVersionsResponse(error_code=ErrorCode.REBOOTSTRAP_REQUIRED)
+    node.cluster_connections.note(context.connection_id, context.identity, request.client_software_name)
     node.telemetry.remember_software(context.connection_id, request.client_software_name, request.client_software_version)
     return ApiVersionsResponse(
         api_keys=announced_versions(for_controller=for_controller, has_telemetry=node.telemetry.is_receiving),

@@ -29,7 +29,9 @@ REFUSED: Final = "The throttling quota has been exceeded."
 
 async def decide_within_limits(node: Node, request: Message, context: RequestContext) -> Message:
     """Forward the topics that fit into the quota to the controller, and add errors for the rest."""
-    permits = node.mutations.of(context)
+    # A forwarded request arrives on a node's connection, but belongs to a client.
+    is_exempt = not context.is_forwarded and node.cluster_connections.is_exempt(context.connection_id, context.identity)
+    permits = None if is_exempt else node.mutations.of(context)
     if permits is None or getattr(request, "validate_only", False):
         return await send_to_controller(node, request, context)
     list_name = _list_of(context)

@@ -38,6 +38,9 @@ class MeteredProducePath(FramePath):
         """Append the records, and throttle the producer if it has exceeded a quota."""
         began_ns = time.perf_counter_ns()
         frame = read_frame(data, start, end)
+        if self._quotas.is_exempt(connection.connection_id, connection.identity):
+            self._path.take(connection, frame, data)
+            return True
         identity, client_id = connection.identity, frame.client_id(data)
         wait_ms = max(
             self._quotas.record(PRODUCER_BYTE_RATE, identity, client_id, float(end - start)),

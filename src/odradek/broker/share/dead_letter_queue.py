@@ -15,11 +15,12 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Final, cast, final
 
-from odradek.base.error_codes import NO_ERROR, ErrorCode, error_entry
-from odradek.base.errors import CorruptRecords, OdradekError, ProtocolViolation, RequestRefused
+from odradek.base.error_codes import NO_ERROR, ErrorCode
+from odradek.base.errors import CorruptRecords, OdradekError, RequestRefused
 from odradek.broker.cluster_view.auto_topic_creation import automatic_topic
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.requests.later import Later
+from odradek.broker.share.dead_letter_producer import DeadLetterBatch, DeadLetterFailure, DeadLetterProducer
 from odradek.broker.share.in_flight import ARCHIVING, Run
 from odradek.broker.share.log_reader import LOAD_BYTES, LOADS_MAX, LogReader
 from odradek.broker.share.parts import ShareParts
@@ -31,13 +32,11 @@ from odradek.config.broker.share_group_settings import (
 )
 from odradek.config.topic.dead_letter_retention import KEEPING_SETTINGS
 from odradek.config.topic.table import ERRORS_DEADLETTERQUEUE_GROUP_ENABLE, MAX_MESSAGE_BYTES, MESSAGE_TIMESTAMP_TYPE, topic_values
-from odradek.metadata.partition_registration import NO_LEADER
 from odradek.metadata.topics import TopicImage
 from odradek.net.output import FileRange
 from odradek.protocol.messages.create_topics import CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse
-from odradek.protocol.messages.produce import PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData
 from odradek.records.batch import check_crc, decode_records, iterate_batches
-from odradek.records.builder import encode_batch, record_size_bound
+from odradek.records.builder import record_size_bound
 from odradek.records.header import HEADER_SIZE
 from odradek.records.record import Header, Record
 
@@ -49,12 +48,6 @@ EXHAUSTED: Final = b"Offset delivery count exceeded the threshold."
 NOT_COPIED_HEADER: Final = "__dlq.errors.not.copied"
 
 RECORDS_PER_WRITE_MAX: Final = 500
-ALL_IN_SYNC: Final = -1
-TIMEOUT_MS: Final = 10_000
-
-
-class DeadLetterFailure(OdradekError):
-    """The records are not known to be in the dead letter queue. The message says why."""
 
 
 @final
@@ -74,8 +67,9 @@ class _Originals:
 class DeadLetterQueue:
     """The dead letter queue of one group, for one write from one source partition."""
 
-    def __init__(self, parts: ShareParts, group_id: str, source: Partition, rules: DeliveryRules) -> None:
+    def __init__(self, parts: ShareParts, producer: DeadLetterProducer, group_id: str, source: Partition, rules: DeliveryRules) -> None:
         self._parts = parts
+        self._producer = producer
         self._group_id = group_id
         self._source = source
         self._rules = rules
@@ -97,6 +91,10 @@ class DeadLetterQueue:
 
     async def _write(self, waiting: Sequence[Run]) -> list[Run]:
         topic, bytes_max = await self._topic()
+        unconfirmed = self._producer.batch_to_retry(topic, waiting)
+        if unconfirmed is not None:
+            await self._send(topic, unconfirmed)
+            return unconfirmed.runs
         run_by_offset = dict(_first_offsets(waiting))
         originals = await self._originals(list(run_by_offset)) if self._rules.copies_dead_letters else None
         now_ms = self._parts.node.clock.now_ms()
@@ -117,8 +115,9 @@ class DeadLetterQueue:
             else:
                 written.append(Run(offset, offset, ARCHIVING, 0, 0))
         if records:
-            await self._produce(topic, encode_batch(records))
-            self._report(records)
+            not_copied = [record.headers[-1].value or b"" for record in records if record.headers[-1].key == NOT_COPIED_HEADER]
+            partition = self._source.index % len(topic.partitions)
+            await self._send(topic, await self._producer.new_batch(topic, partition, records, written, not_copied))
         return written
 
     async def _topic(self) -> tuple[TopicImage, int]:
@@ -202,27 +201,11 @@ class DeadLetterQueue:
             headers.append(Header(NOT_COPIED_HEADER, problem.encode()))
         return Record(0, now_ms, None, None, headers)
 
-    async def _produce(self, topic: TopicImage, batch: bytes) -> None:
-        index = self._source.index % len(topic.partitions)
-        leader = topic.partitions[index].leader
-        if leader == NO_LEADER:
-            raise DeadLetterFailure(f"{topic.name}-{index} has no leader")
-        data = TopicProduceData(topic.name, topic.id, [PartitionProduceData(index, batch)])
-        request = ProduceRequest(None, ALL_IN_SYNC, TIMEOUT_MS, [data])
-        try:
-            response = await self._parts.node.channels.brokers.request(
-                leader, ProduceRequest, lambda _: request, ProduceResponse, TIMEOUT_MS / 1_000 + 1
-            )
-        except (OSError, ProtocolViolation) as error:
-            raise DeadLetterFailure(f"the write to broker {leader} failed: {str(error) or type(error).__name__}") from error
-        code = response.responses[0].partition_responses[0].error_code
-        if code != NO_ERROR:
-            raise DeadLetterFailure(f"the write to {topic.name}-{index} failed with {error_entry(code).code.name}")
-
-    def _report(self, records: list[Record]) -> None:
+    async def _send(self, topic: TopicImage, batch: DeadLetterBatch) -> None:
+        await self._producer.send(topic, batch)
         counts = self._parts.counts
-        counts.dead_letters[counts.label_of(self._group_id)] += len(records)
-        not_copied = [record.headers[-1].value or b"" for record in records if record.headers[-1].key == NOT_COPIED_HEADER]
+        counts.dead_letters[counts.label_of(self._group_id)] += batch.record_count
+        not_copied = batch.not_copied
         if not_copied:
             extra = {"group": self._group_id, "partition": str(self._source.topic_partition), "reason": not_copied[0].decode()}
             log.warning("dead letter records were written without key and value", extra={**extra, "records": len(not_copied)})

@@ -23,7 +23,8 @@ from odradek.broker.requests.later import Later
 from odradek.broker.requests.purgatory import Parking
 from odradek.broker.share.acknowledgements import AcknowledgementBatch
 from odradek.broker.share.acquisition import AcquiredRange, Demand
-from odradek.broker.share.dead_letter_queue import DeadLetterFailure, DeadLetterQueue
+from odradek.broker.share.dead_letter_producer import DeadLetterFailure, DeadLetterProducer
+from odradek.broker.share.dead_letter_queue import DeadLetterQueue
 from odradek.broker.share.in_flight import ACKNOWLEDGED, ACQUIRED, ARCHIVED, Run
 from odradek.broker.share.log_reader import LogReader, Source
 from odradek.broker.share.parts import ShareParts
@@ -97,6 +98,7 @@ class SharePartitionLeader:
         # When the next dead letter write may start; NEVER while one is in progress.
         self._dead_letters_ms = 0
         self._dead_letter_problem = ""
+        self._dead_letter_producer = DeadLetterProducer(parts)
 
     @property
     def is_busy(self) -> bool:
@@ -436,7 +438,7 @@ class SharePartitionLeader:
             waiting = state.dead_letters()
             if waiting and not self.is_closed:
                 rules = self._parts.rules_of(self.key.group_id)
-                queue = DeadLetterQueue(self._parts, self.key.group_id, self.partition, rules)
+                queue = DeadLetterQueue(self._parts, self._dead_letter_producer, self.key.group_id, self.partition, rules)
                 # If the group's dead letter queue has been turned off, the records are archived as in any group without one.
                 written = await queue.write(waiting) if rules.dead_letter_topic else waiting
                 if not self.is_closed:

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from odradek.broker.fetch.remote_fetch import RemoteFetches
     from odradek.broker.fetch.remote_times import RemoteTimes
     from odradek.broker.quorum.controller_channel import ControllerDoor
+    from odradek.broker.quorum.producer_ids import ProducerIdSource
     from odradek.broker.share_state.persister import StatePersister
     from odradek.config.settings import Settings
 
@@ -60,6 +61,7 @@ class ShareParts:
         node: CoordinatorParts,
         persister: StatePersister,
         controller: ControllerDoor,
+        producer_ids: ProducerIdSource,
         endpoints: ClientEndpoints,
         access: Access | None,
         cold_reads: ColdReads,
@@ -69,6 +71,7 @@ class ShareParts:
         self.node = node
         self.persister = persister
         self.controller = controller
+        self.producer_ids = producer_ids
         self.endpoints = endpoints
         self.access = access
         self.cold_reads = cold_reads
