@@ -11,8 +11,9 @@ from odradek.connect.databases.library import sqlalchemy
 
 # PostgreSQL's classes: cardinality, data, constraints, fields that do not match the table, check options, limits, and a trigger's RAISE.
 _ROW_STATES: Final = ("21", "22", "23", "42", "44", "54", "P0")
+_NO_UNIQUE_INDEX: Final = "42P10"
 # A missing privilege, a missing table, and an upsert without a unique index.
-_TABLE_STATES: Final = ("42501", "42P01", "42P10")
+_TABLE_STATES: Final = ("42501", "42P01", _NO_UNIQUE_INDEX)
 # PostGIS reports an invalid geometry as an internal error.
 _INTERNAL_ERROR: Final = "XX000"
 _MYSQL_VALUE_CODES: Final = frozenset(
@@ -24,6 +25,10 @@ _MYSQL_FIELD_CODES: Final = frozenset(
     {1054, 1059, 1060, 1064, 1067, 1071, 1074, 1101, 1103, 1110, 1117, 1166, 1170, 1425, 1426, 1427, 1906, 3105}
 )
 _MYSQL_ROW_CODES: Final = _MYSQL_VALUE_CODES | _MYSQL_CONSTRAINT_CODES | _MYSQL_FIELD_CODES
+
+
+def lacks_unique_index(error: Exception) -> bool:
+    return isinstance(error, sqlalchemy.exc.DBAPIError) and getattr(error.orig, "sqlstate", None) == _NO_UNIQUE_INDEX
 
 
 def is_row_error(error: Exception) -> bool:

@@ -19,7 +19,7 @@ from odradek.connect.connectors.jdbc.connection_checks import connection_problem
 from odradek.connect.connectors.jdbc.copies import Copies
 from odradek.connect.connectors.jdbc.copy_status import primary_key
 from odradek.connect.connectors.jdbc.foreign_keys import FOREIGN_KEY_REMEDY, ForeignKeys, is_violation
-from odradek.connect.connectors.jdbc.row_errors import is_row_error
+from odradek.connect.connectors.jdbc.row_errors import is_row_error, lacks_unique_index
 from odradek.connect.connectors.jdbc.rows import Row, RowRules
 from odradek.connect.connectors.jdbc.settings import SINK_IGNORED, SINK_UNSUPPORTED, JdbcSinkSettings
 from odradek.connect.connectors.jdbc.statements import Statements
@@ -127,9 +127,12 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
                 self._in_transaction([row])
             except (sqlalchemy.exc.SQLAlchemyError, DataError, OSError) as error:
                 self._raise_if_passing(error)
-                if not is_row_error(error):
+                is_unfit = is_row_error(error)
+                # A row with a wider key than its table matches no unique index, while other tables and earlier rows can still be written.
+                migration = self._mark_rejected(row) if is_unfit or lacks_unique_index(error) else ""
+                if not (is_unfit or migration):
                     raise ConnectError(f"the database {self.database.shown} rejects the sink's writes: {reason_of(error)}") from error
-                hint = self._mark_rejected(row) or (SCHEMA_HINT if row.untyped and _is_about_value(error) else "")
+                hint = migration or (SCHEMA_HINT if row.untyped and _is_about_value(error) else "")
                 hint = FOREIGN_KEY_REMEDY if is_violation(error) and self.keeps_rows else hint
                 refused.append((row.record, f"{reason_of(error)}. {hint}" if hint else reason_of(error)))
         return refused
