@@ -118,7 +118,10 @@ def test_full_disk_is_relieved_within_its_broker(monkeypatch, has_restart):
             await machine.start()
         await cluster.until("the disk is relieved", lambda: disks.ratio(machine.node, "/more") < 0.8)
         await asyncio.sleep(10)
-        assert [fields["directory"] for fields in cluster.reported("to another disk")] == ["/data"] * 2
+        moves = [(fields["partition"], fields["directory"]) for fields in cluster.reported("to another disk")]
+        assert [directory for _, directory in moves[:2]] == ["/data"] * 2
+        # The next controller can measure the broker before it has resumed its moves. It then requests the same ones once more.
+        assert moves[2:] in ([[], moves[:2]] if has_restart else [[]])
         assert not cluster.reported("moves a partition")
         assert not cluster.reported("is waiting")
 
