@@ -25,7 +25,7 @@ import pytest
 
 from odradek.base.interpreted import stale_modules
 from odradek.base.structured_log import ROOT_LOGGER_NAME
-from tests import cpu_times, hypothesis_settings, ordering, sampling, skips
+from tests import cpu_times, hypothesis_settings, ordering, required, sampling, skips
 from tests.support.setup_retries import SetupRetry
 
 YOUNG_OBJECTS_MAX: Final = 10_000
@@ -83,7 +83,9 @@ def frozen_survivors():
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     for item in items:
-        if str(item.path).startswith(BESIDE_KAFKA):
+        if required.is_of_earlier_release(item.nodeid):
+            item.add_marker(pytest.mark.sampled(one_in=4))
+        elif str(item.path).startswith(BESIDE_KAFKA):
             item.add_marker(pytest.mark.sampled_files(one_in=3))
     sampling.sample(config, items)
     if "PYTEST_XDIST_WORKER" in os.environ:

@@ -1,7 +1,8 @@
 """The tests that no sample may omit: the release tests, and those that `required_tests.toml` cites for the manual's claims.
 
 A citation is `tests/x/test_y.py`, `tests/x/test_y.py::test_z`, or one case as `tests/x/test_y.py::test_z[case]`. Each cited function
-runs with at least one case, so the seeds of a long search stay sampled. A release test runs with all of its cases.
+runs with at least one case, so the seeds of a long search stay sampled. A release test runs with all of its cases, except that
+those with the data of a release before the last one take turns. Otherwise every release would make CI longer.
 """
 
 import re
@@ -9,11 +10,20 @@ import tomllib
 from collections import defaultdict
 from pathlib import Path
 
+from tools.check_release import LAST_RELEASE
+
 PROJECT = Path(__file__).resolve().parents[1]
 _LISTED = tomllib.loads(Path(__file__).with_name("required_tests.toml").read_text(encoding="utf-8"))
 TESTS_BY_GUARANTEE = _LISTED["guarantees"]
 TESTS_BY_PAGE = _LISTED["pages"]
 RELEASE_TEST = re.compile(r"/test_(\w*releases|released_\w+)\.py::")
+# An archive is named after the first seven digits of its commit.
+ARCHIVE_CASE = re.compile(r"/interop/test_\w*releases\.py::\w+\[(?:.*-)?([0-9a-f]{7})[-\]]")
+
+
+def is_of_earlier_release(test_id):
+    archive = ARCHIVE_CASE.search(test_id)
+    return archive is not None and not LAST_RELEASE.startswith(archive[1])
 
 
 def citations():
@@ -32,7 +42,7 @@ def _scopes_of(test_id):
 
 def additions(test_ids, kept, cited):
     """The ids that the sample `kept` lacks. A function without any case gets its first one."""
-    added = {name for name in test_ids if name in cited or RELEASE_TEST.search(name)}
+    added = {name for name in test_ids if name in cited or (RELEASE_TEST.search(name) and not is_of_earlier_release(name))}
     cases_by_function = defaultdict(list)
     for name in test_ids:
         cases_by_function[_function_of(name)].append(name)

@@ -144,7 +144,7 @@ def selected(items: Sequence[pytest.Item], rotation: str | None) -> set[str]:
     quick = {item.nodeid for item in items if QUICK_SELECTION.has(item.nodeid)}
     if rotation is None:
         return quick
-    always = {item.nodeid for item in items if item.get_closest_marker(ALWAYS_MARK)}
+    always = {item.nodeid for item in items if item.get_closest_marker(ALWAYS_MARK) and not required.is_of_earlier_release(item.nodeid)}
     return quick | always | _drawn([item for item in items if item.nodeid not in always], turn_of(rotation))
 
 

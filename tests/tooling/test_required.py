@@ -25,6 +25,14 @@ def test_sample_gains_release_tests_cited_cases_and_one_case_of_each_cited_funct
     assert required.unmatched([*gained[2:], *kept], cited) == ["a/test_file.py"]
 
 
+def test_only_the_last_release_is_opened_in_every_sample():
+    name = "tests/system/interop/test_views_releases.py::test_rows"
+    last = [f"{name}[{required.LAST_RELEASE[:7]}]", f"{name}[{required.LAST_RELEASE[:7]}-changelog]"]
+    earlier = [f"{name}[d3b563c]", f"{name}[d3b563c-local state]", f"{name}[rocksdb-0b64167]"]
+
+    assert required.additions([*earlier, *last], set(), set()) == set(last)
+
+
 @pytest.mark.parametrize("folder", sorted(required.PROJECT.glob("tests/system/interop/releases/*/")), ids=lambda folder: folder.name)
 def test_archives_have_a_test_that_counts_as_a_release_test(folder):
     test_file = folder.parents[1] / f"test_{folder.name}_releases.py"
