@@ -29,6 +29,8 @@ class HttpInterface(BaseHTTPRequestHandler):
 
     def do_POST(self):
         settings = dict(parse_qsl(urlsplit(self.path).query))
+        # This parameter of the HTTP interface is not a setting. Responses here are always complete.
+        settings.pop("wait_end_of_query", None)
         statement = settings.pop("query", "") + "\n" + self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
         try:
             for name, value in settings.items():

@@ -177,7 +177,9 @@ def test_recent_snapshot_is_not_ordered_unless_a_transaction_is_recent_too(bank,
         assert bank.client.execute("SELECT sum(cents) FROM invoices").fetchall() == [(1,)]
         bank.platform.worker.publish(bank.name, replace(lines, ready_offsets=(ready_offset,)))
         if not records:
-            assert (bank.results(bank.client), decoded) == ({(1, 1)}, [])
+            assert bank.results(bank.client) == {(1, 1)}
+            # The round without this table can still have the earlier report, and then orders the other table's first event again.
+            assert [record for record in decoded if record.topic == lines.topic] == []
     monkeypatch.setattr(statement_tables, "WAIT_S_MAX", 0)
     with pytest.raises(psycopg.errors.ObjectNotInPrerequisiteState, match="the END record of the transaction 2"):
         bank.client.execute(JOINS[1])
