@@ -38,7 +38,7 @@ CHECKS := check-types check-types-darwin check-layers check-generated check-form
 help:
 	@echo 'make run              install into $(VENV) and start a node at $(HOST):$(PORT), with its data in ./data,'
 	@echo '                      and the registry, Connect, SQL, REST and the console; UP_ARGUMENTS= passes options to odradek up'
-	@echo 'make test             lint, import layers, the fast tests of every package and the README, interpreted (three minutes)'
+	@echo 'make test             lint, import layers, the fast tests of every package and the README, interpreted (four minutes)'
 	@echo '                      SAMPLE=fixed compiles and runs all checks and the tests of CI, and SAMPLE=all every test'
 	@echo '                      FOLDER=storage or FOLDER=coordinator/group does that for one folder of tests'
 	@echo '                      CHANGED=main runs, unsampled, the tests that the changes since that revision can affect'
