@@ -82,7 +82,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--type",
         type=str.lower,
         choices=("consumer", "share"),
-        help="the type of a new group; by default share if the group has a share.* setting, else consumer",
+        metavar="TYPE",
+        help="of a new group: consumer, or share (default with a share.* setting)",
     )
     add_force_argument(parser)
     add_cluster_arguments(parser, outputs=(*OUTPUTS, CSV))
