@@ -62,7 +62,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_group_arguments(parser)
     scope = parser.add_argument_group("which partitions").add_mutually_exclusive_group()
     scope.add_argument("--topic", type=partition_selection, action="append", default=[], metavar="TOPIC[:P,...]", help="can be repeated")
-    scope.add_argument("--all-topics", action="store_true", help="every partition that the group has committed an offset for")
+    scope.add_argument("--all-topics", action="store_true", help="every partition with a committed offset")
     where = parser.add_argument_group("target offset").add_mutually_exclusive_group(required=True)
     where.add_argument("--to-earliest", dest="target", action="store_const", const=ToEarliest(), help="the log start offset")
     where.add_argument("--to-latest", dest="target", action="store_const", const=ToLatest(), help="the end")
@@ -83,7 +83,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         type=str.lower,
         choices=("consumer", "share"),
         metavar="TYPE",
-        help="of a new group: consumer, or share (default with a share.* setting)",
+        help="the type of a new group: consumer or share",
     )
     add_force_argument(parser)
     add_cluster_arguments(parser, outputs=(*OUTPUTS, CSV))
