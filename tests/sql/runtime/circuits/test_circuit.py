@@ -18,7 +18,7 @@ from odradek.sql.engines.views.encoding import pack
 from odradek.sql.errors import SqlError
 from odradek.sql.runtime.circuits import circuit, publication, publisher, resting
 from odradek.sql.runtime.circuits.view_work import ViewWork
-from odradek.sql.runtime.running import circuit_upkeep
+from odradek.sql.runtime.running import circuit_runner, circuit_upkeep
 from odradek.sql.runtime.server.services import Services
 from tests.access.cluster import acl
 from tests.access.sql_service import sql_service
@@ -37,6 +37,7 @@ def _quick_checks():
         for module in (publisher, publication, circuit_upkeep):
             patch.setattr(module, "CHECK_S", 0.3)
         patch.setattr(circuit, "REJOIN_WAIT_S", 0.2)
+        patch.setattr(circuit_runner, "RESTART_WAIT_S", TIMEOUT_S)
         yield
 
 
@@ -214,6 +215,27 @@ def test_restart_publishes_only_the_difference_and_keeps_the_rows_of_a_paused_vi
     assert "paused" in " ".join(books.notices)
     books.run("RESUME @itemized")
     assert books.refreshed("balance") == [(1, 1), (3, 1), (6, 4)]
+
+
+def test_read_fails_with_the_progress_while_a_restarted_server_recomputes_the_view(books, monkeypatch):
+    may_return, advance = threading.Event(), ViewWork.advance
+
+    def blocking(self, sink, *arguments):
+        if sink.name == books.topic("itemized"):
+            may_return.wait(TIMEOUT_S)
+        return advance(self, sink, *arguments)
+
+    monkeypatch.setattr(circuit_runner, "RESTART_WAIT_S", 0.2)
+    try:
+        with books.stopped_server():
+            shutil.rmtree(books.platform.folder / "state")
+            monkeypatch.setattr(ViewWork, "advance", blocking)
+        assert books.refreshed("billed") == [(1, 1)]
+        with pytest.raises(psycopg.Error, match=r"no rows on this server yet, because it is being computed.* 1 of the source's 3 views"):
+            books.run("SELECT * FROM @itemized")
+    finally:
+        may_return.set()
+    assert books.refreshed("balance") == [(1, 1)]
 
 
 def test_paused_view_fails_instead_of_omitting_a_row_that_its_topic_has_in_another_format(books):

@@ -37,6 +37,8 @@ class Circuits:
     def __init__(self, services: Services, catalogs: SourceCatalogs, endpoint: HostInfo | None) -> None:
         self.directories: TableDirectories
         self.keeps_files = False
+        # Whether the engine is still adding the views that existed before its start.
+        self.is_starting = True
         # By group.
         self.publications: dict[str, Publication] = {}
         self._services, self._catalogs, self._endpoint = services, catalogs, endpoint
@@ -89,6 +91,7 @@ class Circuits:
     def define(self, *, is_closing: bool = False) -> None:
         """Follow the commands, and the views that were added or removed."""
         state = self._services.state
+        self.is_starting = False
         if state is self._defined:
             return
         self._defined = state

@@ -62,6 +62,7 @@ class ViewOutput:
         self.result: Result | None = None
         # The last committed position that this engine has seen.
         self.position: Position | None = None
+        self.is_position_known = False
         self.published: Published | None = None
         # Whether a server of an earlier release runs the view as a Streams application. None until that has been checked.
         self.is_foreign: bool | None = None
@@ -125,7 +126,7 @@ class ViewOutput:
         return self.view.phase == "SWITCHING" or (self.view.phase == "CATCHING_UP" and self.view.is_live)
 
     def note_position(self, position: Position | None) -> None:
-        self.position = position
+        self.position, self.is_position_known = position, True
         own = self.own_position
         if self.published is not None and (own is None or own.term != self.published.mark.term or self.published.mark.topic != self.topic):
             self.published = None

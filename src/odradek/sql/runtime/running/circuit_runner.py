@@ -8,7 +8,7 @@ from typing import Final, final
 
 from odradek.sql.engines.columnar.block_files import BlockFile
 from odradek.sql.engines.views.problems import faults_of
-from odradek.sql.faults import INCOMPLETE, Finding
+from odradek.sql.faults import INCOMPLETE, Finding, IncompleteResult
 from odradek.sql.language.catalog.databases import DatabaseSource
 from odradek.sql.language.syntax.formatting import quoted_if_needed
 from odradek.sql.runtime.circuits.circuits import Circuits
@@ -20,6 +20,8 @@ from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.state import Deployment
 
 _RECOVERY_POLL_S: Final = 0.1
+# How long a read waits for a view that has no rows since the server's start.
+RESTART_WAIT_S: Final = 5.0
 
 
 @final
@@ -45,6 +47,9 @@ class CircuitRunner(Runner):
         self.is_warm = not member.is_remote
         self._circuits, self._is_embedded = circuits, is_embedded
         self._failed_s = 0.0
+        self._started_s = services.loop.time()
+        # An embedded engine computes a view only for a statement, which therefore has to wait.
+        self._predates_server = circuits.is_starting and not is_embedded
         # An engine that cannot enforce the ACLs has to learn first whether a server does.
         self._checks_owner = deployment.record.owner is not None and not member.is_remote
         member.check_owner, member.on_failure = self._update_denial, self._on_failure
@@ -128,6 +133,34 @@ class CircuitRunner(Runner):
             await self.view.catch_up(pause)
         else:
             await self.view.compute(lambda: not self._stopping.is_set())
+
+    async def await_earlier_rows(self) -> bool:
+        """Wait briefly for a view that had rows before this server started. Raises IncompleteResult with the progress.
+
+        Return False if the reader has to wait for a backfill instead, or can get the error of a failed view from a refresh.
+        """
+        if not self._predates_server:
+            return False
+        clock, output = self._services.loop.time, self.view_output
+        deadline_s = clock() + RESTART_WAIT_S
+        while self.member.state is None:
+            was_never_published = output.is_position_known and output.own_position is None
+            if was_never_published or self.has_failed or not self.view.is_backfilling or self._stopping.is_set():
+                return False
+            if clock() >= deadline_s:
+                raise IncompleteResult(self._restart_progress())
+            await self.circuit.changed(_RECOVERY_POLL_S)
+        return True
+
+    def _restart_progress(self) -> str:
+        member, views = self.member, self.circuit.views
+        elapsed_s = self._services.loop.time() - self._started_s
+        ready_count = sum(view.state is not None for view in views)
+        return (
+            f"The view {member.name} has no rows on this server yet, because {member.obstacle()}. "
+            f"The server started {elapsed_s:.0f} s ago, and {ready_count} of the source's {len(views)} views have rows. "
+            f"Run the query again, or wait with REFRESH MATERIALIZED VIEW {quoted_if_needed(member.name)}."
+        )
 
     async def await_stopped_output(self, is_wanted: Callable[[], bool]) -> None:
         """Wait until its publisher has applied the commands so far, and has stopped for a replacement."""

@@ -402,6 +402,12 @@ class PersistentQueries:
             if runner is not None and not deployment.is_paused:
                 await self.catch_up_query(runner, is_urgent=is_urgent, awaits_topic=awaits_topics or deployment.query.sink in read_topics)
 
+    async def await_earlier_rows(self, view: str) -> bool:
+        """See `CircuitRunner.await_earlier_rows`."""
+        query = self._services.state.catalog.materializing(view)
+        runner = None if query is None else self.runners.get(query.id)
+        return isinstance(runner, CircuitRunner) and await runner.await_earlier_rows()
+
     async def refresh(self, view: str, permissions: Permissions) -> None:
         """Like `catch_up`, but raise SqlError if a query cannot catch up. A failed one is retried, as its cause may be gone."""
         self.demand([view])

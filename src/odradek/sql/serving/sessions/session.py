@@ -339,7 +339,10 @@ class EngineSession:
             is_strict = self.needs_complete_views or settings.dialect.is_standard
             backfilling = await self._parts.clients.backfilling_views(statement.query, self.permissions, is_strict=is_strict)
             for name in backfilling:
-                await self._refresh(s.RefreshView(name))
+                async with self.interruptible():
+                    has_rows = await self._parts.queries.await_earlier_rows(name)
+                if not has_rows:
+                    await self._refresh(s.RefreshView(name))
             if backfilling:
                 await self._parts.clients.databases.prepare(statement.query, self.permissions, settings)
 
