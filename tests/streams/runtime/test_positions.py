@@ -11,6 +11,7 @@ from odradek.streams.errors import PositionLost
 from odradek.streams.runtime.clients import Environment
 from odradek.streams.runtime.instance import Instance
 from odradek.streams.runtime.position_topic import PositionTopic
+from odradek.streams.runtime.start_check import ApplicationInputs
 from odradek.streams.settings import StreamsSettings
 from odradek.testing import Kafka
 from tests.streams.runtime.harness import EXACTLY_ONCE, Harness, counter, in_loop, warnings
@@ -204,6 +205,41 @@ async def test_input_that_was_deleted_while_the_tasks_were_paused_stops_the_appl
     paused.clear()
     with pytest.raises(PositionLost, match="before they were processed"):
         await instance.wait()
+
+
+@in_loop
+async def test_running_task_that_retention_overtakes_stops_the_application_until_the_gap_is_accepted(kafka):
+    await kafka.create()
+    await kafka.write(["tea"])
+    source = TopicPartition(kafka.source, 0)
+    app = kafka.word_count({"fetch.max.wait.ms": 10})
+    instance = await Instance(app.topology(), StreamsSettings(kafka.name, app.settings), Environment()).start()
+    await kafka.counts(1)
+    await instance.call(lambda worker: worker._tasks.input.pause([source]))
+    # The consumer may still receive the first of these with a fetch that it sent before the partition was paused.
+    await kafka.write(["tea"])
+    await kafka.write(["deleted", "deleted"])
+    async with kafka.admin() as admin:
+        (await admin.delete_records({source: 4})).all()
+    await kafka.write(["kept"])
+    await instance.call(lambda worker: worker._tasks.input.resume([source]))
+    with pytest.raises(PositionLost, match="before they were processed") as raised:
+        await instance.wait()
+    assert "kept" not in await kafka.counts(0)
+    await follow(kafka, raised.value.command)
+    assert (await run_with_last_word(kafka, kafka.word_count()))["kept"] == 1
+
+
+@in_loop
+async def test_tasks_repeat_no_request_of_the_start_check(kafka, monkeypatch):
+    await kafka.create()
+    await kafka.write(["tea"])
+    await run_until(kafka, kafka.word_count(), 1)
+    checks, check_exist = [], ApplicationInputs.check_exist
+    monkeypatch.setattr(ApplicationInputs, "check_exist", lambda *arguments: checks.append(1) or check_exist(*arguments))
+    monkeypatch.setattr(PositionTopic, "_look_up_ids", None)
+    assert await run_with_last_word(kafka, kafka.word_count()) == {"tea": 1, "last": 1}
+    assert len(checks) == 1
 
 
 @in_loop

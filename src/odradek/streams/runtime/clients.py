@@ -51,8 +51,9 @@ class Environment:
     offset_values: dict[str, int] = field(default_factory=dict, compare=False)
     # Where to start in partitions without a committed offset. The application accounts for the earlier records.
     start_offsets: Mapping[TopicPartition, int] = field(default_factory=dict, compare=False)
-    # Whether the application reports its results as wrong after an input was recreated. Otherwise the runtime stops it.
-    reports_recreated_input: bool = False
+    # Whether the application reports its results as wrong after an input was recreated, or retention has overtaken a running
+    # task. Otherwise the runtime stops it.
+    reports_lost_input: bool = False
     # Whether the program is compared with its deployed state, and takes over its generated names. SQL checks its own plans instead.
     compares_program: bool = False
 

@@ -9,15 +9,13 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Collection, Mapping, Sequence
-from contextlib import aclosing
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import aclosing, contextmanager
 from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
-from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
 from odradek.client import AdminClient, BrokerError, CommitFailed, NewTopic, OffsetAndMetadata, OperationTimedOut, TopicPartition
 from odradek.client.admin.any_type import describe_groups
-from odradek.client.history.core.offset_values import is_position_topic
 from odradek.streams.assignment.partitions import SubtopologyTopics
 from odradek.streams.errors import PositionLost
 from odradek.streams.records import OutputRecord
@@ -25,18 +23,11 @@ from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.membership import Membership
 from odradek.streams.runtime.offset_metadata import changelog_end_name, decode_offset_metadata
 from odradek.streams.runtime.position_reader import TIMEOUT_S, PositionReader, committed_records, stable_end, topic_ids
-from odradek.streams.runtime.saved_positions import (
-    check_not_copied,
-    check_not_deleted,
-    check_not_recreated,
-    position_outdated,
-    position_unknown,
-)
+from odradek.streams.runtime.saved_positions import SavedPositions, position_outdated
+from odradek.streams.runtime.start_check import ApplicationInputs, Offsets
 from odradek.streams.settings import REPLICATION_FACTOR
 
 log = logging.getLogger("odradek.streams")
-
-Offsets = Mapping[TopicPartition, OffsetAndMetadata]
 
 _SETTINGS: Final = {
     "cleanup.policy": "compact",
@@ -60,89 +51,59 @@ class PositionTopic:
         self.has_state = has_state
         self._clients = clients
         self._admin = admin
-        self._parts = parts
         self._group_id = clients.settings.application_id
         self._reader = PositionReader(admin, self._group_id)
-        self._repartition_topics = {topic for part in parts for topic in part.repartition_sources}
+        self._inputs = ApplicationInputs(admin, self._group_id, parts, reports_recreated=clients.environment.reports_lost_input)
         self._input_ids: dict[str, str] = {}
+        # The group's offsets that `check_start` has accepted. Each is removed when its task starts.
+        self._checked: dict[TopicPartition, OffsetAndMetadata | None] = {}
         self._needs_start_record = self._is_first_start = False
         self._valid_from = 0
 
     # Before the worker joins its group
 
     async def check_start(self) -> None:
-        """This changes nothing. If one task stopped the application later, the others would repeat their work at each attempt."""
+        """This changes nothing."""
         newest = self._reader.saved.emptied()
-        try:
+        with self._disabling_if_denied():
             await self._reader.look_up()
             newest = await self._reader.newest()
-        except BrokerError as error:
-            if error.code not in _DENIED:
-                raise
-            self._disable(error)
         self._needs_start_record = newest.last is None or newest.is_copy
         found = (await self._admin.committed_offsets([self._group_id])).all()[self._group_id]
+        self._is_first_start = not found
         committed = {
             partition: OffsetAndMetadata(offset.offset, offset.metadata or "", offset.leader_epoch)
             for partition, offset in found.items()
-            if self._is_input(partition.topic)
+            if self._inputs.has(partition.topic)
         }
-        self._is_first_start = not found
+        # Another worker saves its start record before it writes state, so the state has to be looked up first.
+        layout = await self._inputs.layout(looks_for_state=self.has_state and self._is_first_start)
         try:
             if self.has_state:
-                await self._check_state(committed, is_copy=newest.is_copy)
+                is_needed = newest.is_copy or any(partition not in committed for partition in layout.inputs)
+                saved = await self._saved_at_start() if is_needed else self._reader.saved.emptied()
+                await self._inputs.check_start(layout, committed, saved)
         except PositionLost:
             # Running members have passed this check, and their state can be ahead of their first commit.
             if not any(group.has_members for group in (await describe_groups(self._admin, [self._group_id])).done.values()):
                 raise
+        else:
+            self._input_ids |= layout.input_ids
+            self._checked = {partition: committed.get(partition) for partition in layout.inputs}
 
-    def _is_input(self, topic: str) -> bool:
-        if any(topic in part.source_topics or topic in part.repartition_sources for part in self._parts):
-            return True
-        return not is_position_topic(topic) and any(pattern.fullmatch(topic) for part in self._parts for pattern in part.source_patterns)
-
-    async def _check_state(self, committed: Offsets, *, is_copy: bool) -> None:
-        changelogs = {topic for part in self._parts for topic in part.changelogs}
-        names = changelogs.union(self._repartition_topics, *(part.source_topics for part in self._parts))
-        has_patterns = any(part.source_patterns for part in self._parts)
-        topics = (await self._admin.describe_topics(None if has_patterns else sorted(names))).topics
-        partitions = [TopicPartition(name, index) for name, topic in sorted(topics.items()) for index in topic.partitions]
-        ids = {name: topic.topic_id.hex() for name, topic in topics.items()}
-        inputs = [partition for partition in partitions if self._is_input(partition.topic)]
-        missing = [partition for partition in inputs if partition not in committed]
-        # Another worker saves its start record before it writes state, so the state has to be looked up first.
-        logs = [partition for partition in partitions if partition.topic in changelogs and self._is_first_start]
-        with_state = [partition for partition, end in (await self._offsets_at(logs, LATEST_TIMESTAMP)).items() if end > 0]
-        saved = self._reader.saved.emptied()
-        if self.is_usable and (missing or is_copy) and await self._reader.look_up():
-            saved = await self._reader.catch_up(waits_for_transactions=False)
+    async def _saved_at_start(self) -> SavedPositions:
+        """The saved positions, unless a user has deleted their state and their group."""
+        if not self.is_usable or not await self._reader.look_up():
+            return self._reader.saved.emptied()
+        saved = await self._reader.catch_up(waits_for_transactions=False)
         if self._is_first_start and saved.latest and saved.has_outlived_state((await topic_ids(self._admin, None)).values()):
             self._needs_start_record, self._valid_from = True, saved.next_offset
-            saved = saved.emptied()
-        check_not_copied(self._group_id, saved, committed, await self._with_records(missing) if saved.is_copy else ())
-        if with_state and not saved.latest and not saved.has_first_start:
-            raise position_unknown(self._group_id, with_state[0].topic)
-        offsets = {partition: committed[partition] for partition in inputs if partition in committed} | saved.offsets(missing, ids)
-        await self._check_input(offsets, saved.recreated(missing, ids))
-
-    async def _with_records(self, partitions: Collection[TopicPartition]) -> list[TopicPartition]:
-        starts, ends = await self._offsets_at(partitions, EARLIEST_TIMESTAMP), await self._offsets_at(partitions, LATEST_TIMESTAMP)
-        return [partition for partition in partitions if starts[partition] < ends[partition]]
-
-    async def _offsets_at(self, partitions: Collection[TopicPartition], timestamp: int) -> Mapping[TopicPartition, int]:
-        return (await self._admin.offsets_at(list(partitions), timestamp, timeout_s=TIMEOUT_S)).all() if partitions else {}
-
-    async def _check_input(self, offsets: Offsets, recreated: Collection[TopicPartition]) -> None:
-        if not self.has_state:
-            return
-        if not self._clients.environment.reports_recreated_input:
-            check_not_recreated(self._group_id, [partition for partition in recreated if partition.topic not in self._repartition_topics])
-        sources = [partition for partition in sorted(offsets) if partition.topic not in self._repartition_topics]
-        check_not_deleted(self._group_id, offsets, await self._offsets_at(sources, EARLIEST_TIMESTAMP))
+            return saved.emptied()
+        return saved
 
     async def open(self) -> None:
         """Create the topic, and find out whether the application may write to it."""
-        try:
+        with self._disabling_if_denied():
             if self.is_usable and not self._reader.saved.log_id:
                 await self._create()
             if self.is_usable and self._needs_start_record:
@@ -150,10 +111,6 @@ class PositionTopic:
                 async with self._clients.plain_producer() as producer:
                     await producer.send(self._reader.partition.topic, value, key=key, partition=0)
                 await self._reader.newest()
-        except BrokerError as error:
-            if error.code not in _DENIED:
-                raise
-            self._disable(error)
 
     async def _create(self) -> None:
         settings, name = self._clients.settings, self._reader.partition.topic
@@ -169,6 +126,15 @@ class PositionTopic:
                 return
             await asyncio.sleep(_RETRY_S)
         raise OperationTimedOut(f"the topic {name} was not created in time")
+
+    @contextmanager
+    def _disabling_if_denied(self) -> Iterator[None]:
+        try:
+            yield
+        except BrokerError as error:
+            if error.code not in _DENIED:
+                raise
+            self._disable(error)
 
     def _disable(self, error: Exception) -> None:
         self.is_usable = False
@@ -189,22 +155,21 @@ class PositionTopic:
         rewound: Collection[TopicPartition],
     ) -> dict[TopicPartition, OffsetAndMetadata]:
         """The offsets at which a task continues. The worker was reading the `rewound` partitions when a log lost records."""
+        # Another member can have committed since `check_start`, so only the offsets after the assignment count.
         committed = await membership.committed_offsets(sorted(partitions))
-        names = {partition.topic for partition in partitions}
-        ids = await topic_ids(self._admin, names)
-        if unknown := names - ids.keys():
-            raise OperationTimedOut(f"the topic {min(unknown)} does not exist")
-        self._input_ids |= ids
         missing = [partition for partition in partitions if partition not in committed]
         saved = self._reader.saved.emptied()
         if self.is_usable and missing:
             if rewound:
                 self._reader.forget()
             saved = await self._reader.catch_up(waits_for_transactions=True)
+        if self._take_checked(partitions, committed) and saved.latest.keys().isdisjoint(missing):
+            return committed
+        ids = await self._look_up_ids({partition.topic for partition in partitions})
         recovered = saved.offsets(missing, ids)
-        await self._check_input(
-            committed | recovered, saved.recreated([partition for partition in missing if partition not in rewound], ids)
-        )
+        if self.has_state:
+            recreated = saved.recreated([partition for partition in missing if partition not in rewound], ids)
+            await self._inputs.check_exist(committed | recovered, recreated)
         if recovered:
             await self._check_not_outdated(committed | recovered, changelogs)
             try:
@@ -213,6 +178,22 @@ class PositionTopic:
                 raise OperationTimedOut(f"the saved positions were not committed: {error}") from error
             log.info("the group's offsets are gone; continuing at their saved copy", extra={"partitions": " ".join(map(str, recovered))})
         return committed | recovered
+
+    def _take_checked(self, partitions: Collection[TopicPartition], committed: Offsets) -> bool:
+        """Whether `check_start` has accepted these offsets. The running task notices input that was deleted since."""
+        checked = {partition: self._checked.pop(partition) for partition in partitions if partition in self._checked}
+        return checked == {partition: committed.get(partition) for partition in partitions}
+
+    async def _look_up_ids(self, names: set[str]) -> dict[str, str]:
+        ids = await topic_ids(self._admin, names)
+        if unknown := names - ids.keys():
+            raise OperationTimedOut(f"the topic {min(unknown)} does not exist")
+        self._input_ids |= ids
+        return ids
+
+    def stops_at_gap(self, topic: str) -> bool:
+        """Whether a running task has to stop if retention overtakes it in this topic."""
+        return self.has_state and not self._clients.environment.reports_lost_input and topic not in self._inputs.repartition_topics
 
     async def _check_not_outdated(self, offsets: Offsets, changelogs: Collection[TopicPartition]) -> None:
         """With at_least_once, a crash also leaves newer state, and the task warns of both."""

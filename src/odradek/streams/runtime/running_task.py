@@ -58,6 +58,8 @@ class RunningTask:
         self.is_held = False
         # Whether the application's owner has paused the task at some time.
         self.was_paused = False
+        # The partitions whose next offset follows from the state. In the others, a user or the reset policy has chosen it.
+        self.continued = {partition for partition, offset in committed.items() if offset.metadata}
         # The first commit includes these offsets even if they have not changed, because the position topic may lack them.
         self._unsaved = set(committed)
         # When the history of each changelog is next extended to its position.

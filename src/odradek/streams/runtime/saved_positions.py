@@ -5,12 +5,12 @@ The *position topic* has one record for each input partition, and its name makes
     orders:0    {"cluster": "Mk..", "log": "9f..", "topic": "c4..", "offset": 10, "epoch": 0, "metadata": "AgAA.."}
 
 The group's offset always wins, so a user can still reset it. The saved position replaces only one that is missing. This module has the
-format, and decides when an application must stop because its state fits no position. `position_topic` does the I/O.
+format, and decides when an application must stop because its state fits no position. `position_topic` and `start_check` do the I/O.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -163,11 +163,14 @@ def check_not_copied(
         )
 
 
-def position_unknown(group_id: str, changelog: str) -> PositionLost:
-    return PositionLost(
-        f"{changelog} has state, but the offsets that belong to it have expired or were deleted, and no copy of them was saved",
-        f"odradek group reset-offsets {group_id} --topic TOPIC:PARTITION --to-offset OFFSET",
-    )
+def check_position_known(group_id: str, saved: SavedPositions, changelogs_with_state: Sequence[TopicPartition]) -> None:
+    """For an application without committed offsets."""
+    if changelogs_with_state and not saved.latest and not saved.has_first_start:
+        changelog = changelogs_with_state[0].topic
+        raise PositionLost(
+            f"{changelog} has state, but the offsets that belong to it have expired or were deleted, and no copy of them was saved",
+            f"odradek group reset-offsets {group_id} --topic TOPIC:PARTITION --to-offset OFFSET",
+        )
 
 
 def position_outdated(group_id: str, changelog: TopicPartition) -> PositionLost:

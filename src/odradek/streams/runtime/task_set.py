@@ -354,8 +354,9 @@ class TaskSet:
     def add_records(self, records: list[ConsumerRecord]) -> None:
         """Queue the result of a poll. The consumer delivers only partitions of running tasks, because all others are paused."""
         for partition, run in by_partition(records):
-            if self._task_of[partition].was_paused and self._positions.has_state:
+            if self._positions.has_state:
                 self._count_skipped(partition)
+                self._task_of[partition].continued.add(partition)
             self._task_of[partition].add(partition, run, self.input.offsets_to_commit)
             self._completeness.on_records(partition, len(run))
             self.growth_guard.check(self._task_of[partition], partition, run)
@@ -376,10 +377,11 @@ class TaskSet:
                 self._report_lost_input(partition, f"{partition} has lost {count} offsets before the position of its task")
 
     def _count_skipped(self, partition: TopicPartition) -> None:
-        """Raises PositionLost if the input was deleted during a pause. A task that is merely slower than retention continues."""
+        """Raises PositionLost if the state would miss records. A view that is slower than retention reports that itself."""
         if count := self._history.take_skipped(partition):
             task = self._task_of[partition]
-            if task.was_paused and self._positions.has_state:
+            is_overtaken = partition in task.continued and self._positions.stops_at_gap(partition.topic)
+            if is_overtaken or (task.was_paused and self._positions.has_state):
                 raise input_deleted(self._clients.settings.application_id, {partition: count})
             values = task.core.context.offset_metadata
             values[SKIPPED] = values.get(SKIPPED, 0) + count

@@ -355,7 +355,7 @@ class QueryRunner(Runner):
                 environment,
                 cohorts=services.view_cohorts,
                 owner=deployment.record.owner,
-                reports_recreated_input=True,
+                reports_lost_input=True,
                 time_account=self.time_account,
                 placement=lambda: view_placement(services.state, self.deployment.query.sink),
             )
