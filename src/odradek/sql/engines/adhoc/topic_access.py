@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from functools import cached_property
+from typing import final
 
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin_client import AdminClient
@@ -31,6 +33,28 @@ class TopicGuard:
         await self.read(topic)
 
 
+@final
+class TopicNames:
+    """The topics that one query's user is offered. The methods block, and raise ClientError."""
+
+    def __init__(self, topics: Topics, guard: TopicGuard) -> None:
+        self._topics = topics
+        self._guard = guard
+        self._matches: dict[str, list[str]] = {}
+
+    @cached_property
+    def all(self) -> list[str]:
+        """The brokers describe every partition for this."""
+        return list(filter(self._guard.offers_topic, self._topics.names()))
+
+    def matching(self, name: str) -> list[str]:
+        """The topic with this name, or else those that have it in another case."""
+        if name not in self._matches:
+            is_exact = self._guard.offers_topic(name) and self._topics.exists(name)
+            self._matches[name] = [name] if is_exact else matching(name, self.all)
+        return self._matches[name]
+
+
 def infer_stream(
     name: str,
     admin: AdminClient,
@@ -47,7 +71,7 @@ def infer_stream(
     bridge = LoopBridge(loop, run)
     topics = Topics(admin, bridge, run)
     topics.sampled_offsets = sampled or {}
-    if (topic := find_topic(name, list(filter(guard.offers_topic, topics.names())), None)) is None:
+    if (topic := find_topic(name, TopicNames(topics, guard).matching(name), None)) is None:
         return None
     bridge.call(guard.read(topic))
     return TopicSource(topic, topics, formats, run).as_stream()

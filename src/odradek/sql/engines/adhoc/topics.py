@@ -43,6 +43,7 @@ FETCH_BYTES: Final = 2 << 20
 SAMPLE_RECORDS: Final = 2000
 SAMPLE_PARTITIONS_MAX: Final = 8
 _SAMPLE_FETCH_BYTES: Final = 256 << 10
+_NAME_LENGTH_MAX: Final = 249
 
 
 @final
@@ -61,6 +62,13 @@ class Topics:
 
     def names(self) -> list[str]:
         return sorted(self._bridge.call(self._admin.describe_topics(None)).topics)
+
+    def exists(self, name: str) -> bool:
+        """Unlike `names`, this does not describe the other topics."""
+        if len(name) > _NAME_LENGTH_MAX or not name.isascii():
+            return False
+        topic = self._bridge.call(self._admin.describe_topics([name])).topics.get(name)
+        return topic is not None and bool(topic.partitions)
 
     def ranges(self, topic: str, bounds: Bounds) -> Ranges:
         """Return the offsets to read in each partition that has any.

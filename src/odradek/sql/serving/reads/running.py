@@ -9,7 +9,7 @@ from collections.abc import AsyncGenerator, Callable, Generator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import cache, cached_property, partial
+from functools import cache, partial
 from typing import Final, TypeVar, final
 
 import pyarrow as pa
@@ -24,7 +24,7 @@ from odradek.sql.engines.adhoc.loop_bridge import LoopBridge
 from odradek.sql.engines.adhoc.program import Program
 from odradek.sql.engines.adhoc.run import BATCH_ROWS, MEMORY_BYTES_DEFAULT, SPILL_BYTES_DEFAULT, Batch, Run
 from odradek.sql.engines.adhoc.sources import Source, UnknownSource
-from odradek.sql.engines.adhoc.topic_access import TopicGuard, find_topic
+from odradek.sql.engines.adhoc.topic_access import TopicGuard, TopicNames, find_topic
 from odradek.sql.engines.adhoc.topic_source import TopicSource
 from odradek.sql.engines.adhoc.topics import Topics
 from odradek.sql.engines.columnar.space import CopySpace
@@ -140,6 +140,7 @@ class _RunningQuery:
         )
         self._bridge = LoopBridge(self._loop, self._run)
         self._topics = Topics(context.admin, self._bridge, self._run, context.column_cache)
+        self._topic_names = TopicNames(self._topics, context.guard)
         self._thread = ThreadPoolExecutor(1, "odradek sql query")
         self._topic_sources: dict[str, TopicSource] = {}
         self._progress_due_s = self._loop.time() + PROGRESS_INTERVAL_S
@@ -186,7 +187,7 @@ class _RunningQuery:
 
     def _planned_with_topics(self) -> Planned:
         context, dialect = self._context, self._context.functions.dialect
-        query = expand_views(self._query, context.catalog, dialect, lambda name: bool(matching(name, self._topic_names)))
+        query = expand_views(self._query, context.catalog, dialect, lambda name: bool(self._topic_names.matching(name)))
         query = with_fixed_clock(query, context.now_us or time.time_ns() // 1000) if dialect.is_standard else query
         return for_duckdb(query, context.functions, context.plans, context.user)
 
@@ -273,10 +274,6 @@ class _RunningQuery:
         finally:
             future.cancel()
 
-    @cached_property
-    def _topic_names(self) -> list[str]:
-        return list(filter(self._context.guard.offers_topic, self._topics.names()))
-
     def _source(self, reference: SourceRef) -> Source:
         """Find a declared source with exactly this name, then a topic as it was written, then either in another case."""
         context, name = self._context, reference.name
@@ -286,7 +283,7 @@ class _RunningQuery:
             name = reference.full_name if reference.full_name in context.catalog.sources else written
         declared = {} if reference.is_topic else context.catalog.sources
         if name not in declared:
-            topic = find_topic(written, self._topic_names, reference.position)
+            topic = find_topic(written, self._topic_names.matching(written), reference.position)
             means_table = not reference.is_topic and context.catalog.is_hidden_table(reference.full_name)
             if topic is not None and not means_table and not context.catalog.is_view_topic(topic, name):
                 if topic not in self._topic_sources:
@@ -296,9 +293,8 @@ class _RunningQuery:
                     )
                 return self._topic_sources[topic]
             if len(similar := matching(name, declared)) != 1:
-                hint = (
-                    nearest(name, [*self._topic_names, *declared]) or "SHOW STREAMS, SHOW TABLES and SHOW TOPICS list what you can query."
-                )
+                hint = nearest(name, [*self._topic_names.all, *declared])
+                hint = hint or "SHOW STREAMS, SHOW TABLES and SHOW TOPICS list what you can query."
                 raise UnknownSource(name, f"{name} does not exist.", reference.position, hint)
             name = similar[0]
         self._bridge.call(context.guard.read(declared[name].topic))
