@@ -8,7 +8,8 @@ from msgspec.structs import replace
 from odradek.changes.catalog import TableStatus
 from odradek.sql import subscribe
 from odradek.sql.runtime.followed import change_feed, source_follower
-from odradek.sql.serving.subscriptions import table_commits
+from odradek.sql.serving.reads.followed_rows import FollowedRows
+from odradek.sql.serving.subscriptions import reader, table_commits
 from tests.access.cluster import login
 from tests.sql.runtime.followed.test_followed_tables import platform as platform
 from tests.sql.runtime.followed.test_versions import JOINS
@@ -82,3 +83,52 @@ def test_subscriber_continues_after_the_copy_was_rebuilt_and_another_table_has_l
         platform.worker.publish(bank.name, replace(bank.tables["invoices"], status=TableStatus.REPAIRING))
         bank.send(*bank.transaction(2))
         assert not any(batch.is_snapshot for batch in copy.follow_until(subscription, [(1, 2)]))
+
+
+@pytest.fixture
+def decoded(monkeypatch):
+    """The records that the readers of subscriptions decode."""
+    records, evaluate = [], FollowedRows.evaluate
+    monkeypatch.setattr(FollowedRows, "evaluate", lambda rows, record: records.append(record) or evaluate(rows, record))
+    monkeypatch.setattr(reader, "HISTORY_FOR_SNAPSHOT", change_feed.HistoryLimit(spare_offsets=0, offsets_per_row=1))
+    return records
+
+
+def test_first_snapshot_of_a_table_decodes_only_its_rows(bank, decoded):
+    cold_row = bank.events["lines"].record({"id": 2, "cents": 7}, transaction=("2:2", 1))
+    bank.send(cold_row, bank.transactions.record("2:32", {"public.lines": 1}))
+    bank.send(*(record for number in range(3, 60) for record in bank.transaction(number)))
+    wait_until(lambda: bank.client.execute("SELECT sum(cents) FROM lines").fetchall() == [(66,)])
+    copy = Copy()
+    with subscribe_to_lines(bank) as subscription:
+        copy.follow_until(subscription, [(1, 59), (2, 7)])
+        assert [record.offset for record in decoded] == [1, 58]
+        bank.send(*bank.transaction(60))
+        copy.follow_until(subscription, [(1, 60), (2, 7)])
+    bank.platform.running.close()
+    bank.platform.start()
+    bank.send(*bank.transaction(61))
+    with subscribe_to_lines(bank, after=copy.position) as subscription:
+        assert not any(batch.is_snapshot for batch in copy.follow_until(subscription, [(1, 61), (2, 7)]))
+
+
+@pytest.mark.parametrize("is_publisher", [True, False])
+def test_first_snapshot_of_a_view_decodes_only_its_rows(bank, decoded, monkeypatch, is_publisher):
+    view, copy, url = f"{bank.name}_cents", Copy(), bank.platform.service.server.url
+    found, published_rows = [], reader.published_rows
+
+    async def noted_rows(*arguments):
+        found.append(await published_rows(*arguments) if is_publisher else None)
+        return found[-1]
+
+    monkeypatch.setattr(reader, "published_rows", noted_rows)
+    bank.client.execute(f"CREATE MATERIALIZED VIEW {view} AS SELECT id, cents FROM lines")
+    for number in range(2, 6):
+        bank.send(*bank.transaction(number))
+        bank.client.execute(f"REFRESH MATERIALIZED VIEW {view}")
+    with subscribe(url, view, user=login("admin")) as subscription:
+        copy.follow_until(subscription, [(1, 5)])
+        assert (len(decoded), found[0] is not None) == (1, is_publisher)
+        bank.send(*bank.transaction(6))
+        assert not any(batch.is_snapshot for batch in copy.follow_until(subscription, [(1, 6)]))
+    bank.client.execute(f"DROP MATERIALIZED VIEW {view}")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Any, Final
@@ -14,6 +15,9 @@ from odradek.base.errors import CorruptRecords
 from odradek.client.consumer.core.fetched_part import ConsumerRecord, FetchedPart
 from odradek.client.consumer.partition_reader import ReadBatches
 from odradek.client.history.source_topics import record_lists
+from odradek.records.batch import iterate_batches
+from odradek.records.header import batch_size_at
+from odradek.records.visibility import Visibility
 from odradek.sql.engines.adhoc.conditions import Span
 from odradek.sql.engines.adhoc.run import BATCH_ROWS
 from odradek.tables.gathering import gather
@@ -28,6 +32,22 @@ def _part(read: ReadBatches, first_offset: int) -> FetchedPart:
 
 def records_of(read: ReadBatches, first_offset: int = 0) -> Iterator[list[ConsumerRecord]]:
     return record_lists(read, BATCH_ROWS, first_offset)
+
+
+def records_at(read: ReadBatches, offsets: Sequence[int]) -> Iterator[ConsumerRecord]:
+    """The committed records that have one of these ascending offsets. The other batches are not decoded."""
+    batches, visibility = read.fetched.batches, Visibility(read.fetched.aborted)
+    for start, header in iterate_batches(batches):
+        first = bisect_left(offsets, max(header.base_offset, read.wanted.first))
+        until = bisect_left(offsets, min(header.next_offset(), read.wanted.until), first)
+        if visibility.shows(batches, start, header) and first < until:
+            wanted = set(offsets[first:until])
+            batch = batches[start : start + batch_size_at(batches, start, len(batches))]
+            part = FetchedPart(read.partition, batch, offsets[first], (), is_checked=True)
+            while not part.is_empty and part.next_offset <= offsets[until - 1]:
+                records = part.peek(BATCH_ROWS)
+                part.advance(len(records))
+                yield from (record for record in records if record.offset in wanted)
 
 
 def values_of(read: ReadBatches) -> Iterator[list[bytes | None]]:

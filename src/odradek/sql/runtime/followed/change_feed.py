@@ -5,6 +5,9 @@ whenever it gets a version. A slow reader skips versions, and holds back neither
 
 The records come from the follower's own fetches. A feed fetches only those that it has missed: the topics' history, a backlog that the
 follower has applied in bulk, and what exceeds its memory limit.
+
+A long history is skipped. The first version knows the offset of each key's latest record, so the feed reads only those records, as if the
+topic had just been compacted.
 """
 
 from __future__ import annotations
@@ -14,7 +17,10 @@ import math
 from collections import defaultdict, deque
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from dataclasses import replace
+from itertools import islice
 from typing import Final, NamedTuple, final
+
+import numpy as np
 
 from odradek.base.clock_steps import CLOCK_STEPS
 from odradek.base.identifiers import TopicPartition
@@ -24,12 +30,17 @@ from odradek.client.consumer.core.reading_plan import OffsetRange
 from odradek.client.consumer.partition_reader import ReadBatches
 from odradek.client.history.source_topics import has_gaps, next_offset_of
 from odradek.serde.errors import RegistryUnavailable
-from odradek.sql.engines.adhoc.raw_records import records_of
+from odradek.sql.engines.adhoc.avro_cursor import Numbers
+from odradek.sql.engines.adhoc.raw_records import records_at, records_of
+from odradek.sql.engines.adhoc.run import BATCH_ROWS
+from odradek.sql.engines.columnar.arrays import numbers_of
+from odradek.sql.engines.columnar.block_files import DamagedCopy
+from odradek.sql.engines.columnar.table_layout import OFFSET, PARTITION
 from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.runtime.followed.source_follower import NoVersion, SourceFollower
 from odradek.sql.runtime.followed.table_log import HistoryLost
-from odradek.sql.runtime.followed.versions import Version
+from odradek.sql.runtime.followed.versions import TableState, Version
 
 KEPT_BYTES_MAX: Final = 8 << 20
 # A wait without progress becomes a `Delay` after this time.
@@ -51,11 +62,22 @@ class Delay(NamedTuple):
     obstacle: str
 
 
+class HistoryLimit(NamedTuple):
+    """How much of a topic a new reader reads in full."""
+
+    spare_offsets: int
+    offsets_per_row: int
+
+    def is_exceeded(self, offset_count: int, row_count: int) -> bool:
+        return offset_count > self.spare_offsets + self.offsets_per_row * row_count
+
+
 @final
 class ChangeFeed:
     """It starts at the start of the topics. Use it in the event loop."""
 
-    def __init__(self, follower: SourceFollower, tables: Sequence[Source], now_ms: Callable[[], int]) -> None:
+    def __init__(self, follower: SourceFollower, tables: Sequence[Source], now_ms: Callable[[], int], limit: HistoryLimit) -> None:
+        self._limit = limit
         # The offsets after the fetches that were yielded completely.
         self.offsets: dict[TopicPartition, int] = {}
         self.delay: Delay | None = None
@@ -163,6 +185,8 @@ class ChangeFeed:
         if not self.offsets:
             starts = await self._follower.topics.starts(self._topics)
             self.offsets = {partition: starts.get(partition, 0) for partition in ends}
+            async for records in self._latest_records(version, ends):
+                yield records
         for partition, end in ends.items():
             while self.offsets[partition] < end:
                 read = await self._read(partition, self.offsets[partition], end)
@@ -170,6 +194,31 @@ class ChangeFeed:
                 for records in records_of(read):
                     yield records
                 self.offsets[partition] = next_offset_of(read)
+
+    async def _latest_records(self, version: Version, ends: Offsets) -> AsyncIterator[list[ConsumerRecord]]:
+        """Skip the history of the tables that exceed the limit. If this fails, the caller can read all records after `offsets`."""
+        for table in self._tables:
+            state, partitions = version.tables[table.name], [partition for partition in ends if partition.topic == table.topic]
+            offset_count = sum(ends[partition] - self.offsets[partition] for partition in partitions)
+            if not self._limit.is_exceeded(offset_count, sum(block.live_count for block in state.snapshot.blocks)):
+                continue
+            for number, offsets in (await asyncio.to_thread(_latest_offsets, state)).items():
+                partition = TopicPartition(table.topic, number)
+                async for records in self._records_at(partition, offsets):
+                    yield records
+                self.offsets[partition] = ends[partition]
+
+    async def _records_at(self, partition: TopicPartition, offsets: Numbers) -> AsyncIterator[list[ConsumerRecord]]:
+        unread = offsets[offsets >= self.offsets[partition]]
+        while len(unread):
+            read = await self._read(partition, int(unread[0]), int(unread[-1]) + 1)
+            wanted, unread = np.split(unread, [np.searchsorted(unread, next_offset_of(read))])
+            found, found_count = records_at(read, wanted.tolist()), 0
+            while records := list(islice(found, BATCH_ROWS)):
+                found_count += len(records)
+                yield records
+            self._has_gaps |= found_count < len(wanted)
+            self.offsets[partition] = next_offset_of(read)
 
     async def _read(self, partition: TopicPartition, first: int, until: int) -> ReadBatches:
         kept = self._kept[partition]
@@ -189,3 +238,18 @@ class ChangeFeed:
         if self._kept_bytes > KEPT_BYTES_MAX:
             self._kept.clear()
             self._kept_bytes = 0
+
+
+def _latest_offsets(state: TableState) -> dict[int, Numbers]:
+    """By partition, the ascending offsets of each key's latest record. Empty if the reader has to find a fault in the other records."""
+    parts: dict[int, list[Numbers]] = {number: [np.empty(0, np.int64)] for number in state.snapshot.offsets}
+    try:
+        if state.unreadable or state.snapshot.has_faults(state.formats):
+            return {}
+        for block in state.snapshot.blocks:
+            partitions, offsets = map(numbers_of, block.only_live(block.read().select([PARTITION, OFFSET])).columns)
+            for number in np.unique(partitions).tolist():
+                parts[number].append(offsets[partitions == number])
+    except DamagedCopy:
+        return {}
+    return {number: np.sort(np.concatenate(offsets)) for number, offsets in parts.items()}

@@ -177,12 +177,12 @@ class FetchedOffsets:
     After a gap, the rows may be a state that never existed: compaction removes a record in favor of one that comes much later.
     """
 
-    def __init__(self, partition_count: int) -> None:
+    def __init__(self, starts: Offsets) -> None:
         # The caller resets this once it has requested new end offsets.
         self.has_gap = False
         # Whether the consumer has discarded fetched batches, as it does after a restore.
         self.has_repeated = False
-        self._ends = [0] * partition_count
+        self._ends = list(starts)
 
     def on_batches(self, number: int, headers: Sequence[BatchHeader]) -> None:
         for header in headers:

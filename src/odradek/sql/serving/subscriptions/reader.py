@@ -27,6 +27,7 @@ from odradek.sql.language.dialect import DIALECT_SETTING
 from odradek.sql.language.syntax.queries import AllColumns, Select, SourceRef
 from odradek.sql.language.types.sql_types import Row
 from odradek.sql.results import unique_standard_names
+from odradek.sql.runtime.followed.change_feed import HistoryLimit
 from odradek.sql.runtime.followed.table_log import HistoryLost
 from odradek.sql.runtime.server.cluster import as_sql_errors
 from odradek.sql.runtime.server.settings import PUSH_STATE_BYTES
@@ -38,6 +39,7 @@ from odradek.sql.serving.sessions.engine import Engine
 from odradek.sql.serving.subscriptions.change_log import ChangeLog, Point
 from odradek.sql.serving.subscriptions.generation import Generation, confirmed_generation, current_generation, stable_ends
 from odradek.sql.serving.subscriptions.position import Offsets, Position
+from odradek.sql.serving.subscriptions.published_rows import published_rows
 from odradek.sql.serving.subscriptions.staged_changes import ChangeDecoder, StagedChanges
 from odradek.sql.serving.subscriptions.table_commits import TableCommits
 from odradek.sql.serving.subscriptions.topic_commits import TopicCommits
@@ -50,6 +52,9 @@ LINGER_S: Final = 30.0
 STANDARD_DIALECT: Final = ((DIALECT_SETTING, "standard"),)
 _READING: Final[dict[str, object]] = {"isolation.level": "read_committed"}
 _UNREADY_POLL_S: Final = 0.1
+# A reader skips a longer history. A subscriber whose position is in that history then gets a snapshot.
+HISTORY_FOR_SNAPSHOT: Final = HistoryLimit(spare_offsets=1_000, offsets_per_row=2)
+HISTORY_FOR_RESUMING: Final = HistoryLimit(spare_offsets=100_000, offsets_per_row=10)
 
 
 class ReaderEnded(Exception):
@@ -60,7 +65,7 @@ class ReaderEnded(Exception):
 class SharedReader:
     """The constructor raises SqlError. `findings` and `log` describe the latest point."""
 
-    def __init__(self, engine: Engine, generation: Generation) -> None:
+    def __init__(self, engine: Engine, generation: Generation, *, is_for_resuming: bool) -> None:
         self.generation = generation
         self.subscriber_count = 0
         # A table that is not ready is read only for a subscriber who accepts incomplete results.
@@ -68,6 +73,7 @@ class SharedReader:
         self.log: ChangeLog | None = None
         self.has_ended = False
         self._engine = engine
+        self._is_for_resuming = is_for_resuming
         self._services = services = engine.services
         self._source = source = generation.source
         self._record_findings: list[Finding] = []
@@ -187,10 +193,10 @@ class SharedReader:
         cluster, source, rows = self._services.cluster, self._source, self._rows
         self._partitions = sorted(await cluster.existing_partitions([source.topic], lambda topic: False))
         self._topic_findings = await cluster.table_findings([source], self._partitions)
-        topic_ids = await cluster.topic_ids([source.topic])
-        self._fingerprint = self.generation.fingerprint(topic_ids.get(source.topic, ""), self.columns)
+        topic_id = (await cluster.topic_ids([source.topic])).get(source.topic, "")
+        self._fingerprint = self.generation.fingerprint(topic_id, self.columns)
         bytes_max = self._services.settings[PUSH_STATE_BYTES]
-        async with self._open_commits() as self._commits:
+        async with self._open_commits(topic_id) as self._commits:
             with rows.storage(bytes_max) as database, closing(ChangeLog(database, bytes_max)) as self.log:
                 try:
                     await self._publish_commits(self._commits, StagedChanges(database), self.log)
@@ -199,18 +205,22 @@ class SharedReader:
                     self.has_ended = True
 
     @asynccontextmanager
-    async def _open_commits(self) -> AsyncIterator[TableCommits | TopicCommits]:
+    async def _open_commits(self, topic_id: str) -> AsyncIterator[TableCommits | TopicCommits]:
         services, source = self._services, self._source
         decoder, findings = ChangeDecoder(self._rows, self._row_json, thread_of("subscriptions")), []
+        limit = HISTORY_FOR_RESUMING if self._is_for_resuming else HISTORY_FOR_SNAPSHOT
         if source.upstream is not None and self.generation.is_ready:
             table = services.followers.of_table(source, services.state.catalog).tables.get(source.name)
             if table is None or not isinstance(table.failure, UnstorableValue):
-                async with TableCommits(services, source, self._partitions, decoder).running() as commits:
+                async with TableCommits(services, source, self._partitions, decoder, limit).running() as commits:
                     yield commits
                 return
             findings.append(unstorable_finding(source.name))
+        is_view = source.view is not None
+        published = await published_rows(self._engine, source, topic_id, self._partitions, limit) if is_view else None
         async with open_topic(services.cluster.new_consumer(extra=_READING), self._partitions) as topic:
-            yield TopicCommits(services.cluster, topic, decoder, findings)
+            skips_replaced = is_view and not self._is_for_resuming and sum(topic.ends.values()) > limit.spare_offsets
+            yield TopicCommits(services.cluster, topic, decoder, findings, published, skips_replaced=skips_replaced)
 
     def _row_json(self, row: Row) -> bytes:
         return encode(dict(zip(self._names, self._json_values(row), strict=True)))

@@ -52,18 +52,18 @@ class Readers:
                 del self._counts[user]
 
     @contextmanager
-    def attached(self, generation: Generation) -> Iterator[SharedReader]:
+    def attached(self, generation: Generation, *, is_resuming: bool) -> Iterator[SharedReader]:
         """Keep the generation's reader running during the block. Raises SqlError."""
         reader = self._readers.get(generation.source.name)
         if reader is None or reader.has_ended or reader.generation != generation:
-            reader = self._start(generation)
+            reader = self._start(generation, is_resuming=is_resuming)
         reader.subscriber_count += 1
         try:
             yield reader
         finally:
             reader.subscriber_count -= 1
 
-    def _start(self, generation: Generation) -> SharedReader:
+    def _start(self, generation: Generation, *, is_resuming: bool) -> SharedReader:
         name, limit = generation.source.name, self._engine.settings[PUSH_MAX]
         if self._is_closed:
             raise Unavailable("The server is shutting down.")
@@ -72,7 +72,7 @@ class Readers:
             if unused is None:
                 raise self._rejection(f"This server has subscriptions to {limit} other views and tables.", PUSH_MAX.name)
             self._readers.pop(unused).task.cancel()
-        reader = self._readers[name] = SharedReader(self._engine, generation)
+        reader = self._readers[name] = SharedReader(self._engine, generation, is_for_resuming=is_resuming)
 
         def forget(task: asyncio.Task[None]) -> None:
             self._tasks.discard(task)

@@ -112,7 +112,8 @@ class Subscriber:
         with as_sql_errors():
             await self._await_sources()
             while True:
-                with self._readers.attached(await self._authorized_generation()) as reader, suppress(ReaderEnded):
+                generation = await self._authorized_generation()
+                with self._readers.attached(generation, is_resuming=self._position is not None) as reader, suppress(ReaderEnded):
                     await self._follow(reader)
                 await asyncio.sleep(_NEW_READER_DELAY_S)
                 if self._name not in self._engine.services.state.catalog.sources:

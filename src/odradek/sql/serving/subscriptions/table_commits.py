@@ -20,7 +20,7 @@ from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.sql.engines.columnar.column_copy import UnstorableValue
 from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.language.catalog.model import Source
-from odradek.sql.runtime.followed.change_feed import ChangeFeed, Changes
+from odradek.sql.runtime.followed.change_feed import ChangeFeed, Changes, HistoryLimit
 from odradek.sql.runtime.followed.table_log import HistoryLost
 from odradek.sql.runtime.server.services import Services
 from odradek.sql.serving.reads.push import IDLE_S
@@ -33,12 +33,14 @@ from odradek.sql.serving.subscriptions.staged_changes import ChangeDecoder, Stag
 class TableCommits:
     """It has the interface of `TopicCommits`. The methods raise HistoryLost and SqlError."""
 
-    def __init__(self, services: Services, table: Source, partitions: list[TopicPartition], decoder: ChangeDecoder) -> None:
+    def __init__(
+        self, services: Services, table: Source, partitions: list[TopicPartition], decoder: ChangeDecoder, limit: HistoryLimit
+    ) -> None:
         self._services = services
         self._table = table
         self._partitions = partitions
         self._decoder = decoder
-        self._feed = ChangeFeed(services.followers.of_table(table, services.state.catalog), [table], wall_clock_ms)
+        self._feed = ChangeFeed(services.followers.of_table(table, services.state.catalog), [table], wall_clock_ms, limit)
         self._changes = self._feed.changes()
         self._next: asyncio.Task[Changes] | None = None
         self._has_version = False
