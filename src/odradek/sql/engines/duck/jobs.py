@@ -7,11 +7,9 @@ from __future__ import annotations
 
 import atexit
 import os
-import shutil
 import socket
 import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import suppress
@@ -25,6 +23,7 @@ from odradek.base.child_process import ChildProcess
 from odradek.sql.engines.duck import worker
 from odradek.sql.engines.duck.failures import JobFailed, OutOfMemory, failure_of
 from odradek.sql.engines.duck.worker import DatabaseOptions, packed, receive, send
+from odradek.sql.engines.temporary_folders import TemporaryFolder
 
 # With less, DuckDB's operators cannot hold the buffers that they need in order to spill.
 MEMORY_BYTES_MIN: Final = 128 << 20
@@ -84,7 +83,8 @@ class Job:
 @final
 class _Worker:
     def __init__(self) -> None:
-        self.folder = tempfile.mkdtemp(prefix="odradek-sql-")
+        self._temporary = TemporaryFolder()
+        self.folder = str(self._temporary.path)
         self.idle_since_s = 0.0
         self._connection, other_end = socket.socketpair()
         for end in (self._connection, other_end):
@@ -122,7 +122,7 @@ class _Worker:
     def close(self) -> None:
         self.process.finish(0)
         self._connection.close()
-        shutil.rmtree(self.folder, ignore_errors=True)
+        self._temporary.remove()
 
 
 _idle: Final[list[_Worker]] = []

@@ -7,7 +7,6 @@ topics, so it starts immediately and leaves nothing in the cluster. It reads onl
 from __future__ import annotations
 
 import asyncio
-import tempfile
 import time
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Collection, Sequence
@@ -23,6 +22,7 @@ from odradek.base.identifiers import LATEST_TIMESTAMP
 from odradek.client import Consumer, ConsumerRecord, TopicPartition
 from odradek.sql.engines.streaming.processing_log import ProcessingFailure, summary_of
 from odradek.sql.engines.streaming.topology import RunnableQuery, build
+from odradek.sql.engines.temporary_folders import TemporaryFolder
 from odradek.sql.errors import LimitExceeded
 from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.language.catalog.plan import QueryPlan, Read
@@ -77,7 +77,9 @@ class LocalTopology:
         self._directory: Path | None = None
         self._database: SqliteDatabase | None = None
         if whole.stores:
-            self._directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="odradek-sql-push-")))
+            folder = TemporaryFolder()
+            stack.callback(folder.remove)
+            self._directory = folder.path
             self._database = database = SqliteDatabase(self._directory, list(whole.stores))
             stack.callback(database.close)
             environment.open_backend = lambda spec: database.backend(spec.name)
