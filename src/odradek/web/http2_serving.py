@@ -18,10 +18,10 @@ from hypercorn.asyncio.tcp_server import TCPServer
 from hypercorn.config import Config, Sockets
 from hypercorn.events import Closed, Event
 from hypercorn.protocol import h2
-from starlette.types import Receive, Scope, Send
+from starlette.types import ASGIApp, Receive, Scope, Send
 
 from odradek.web.connection_limits import HEAD_BYTES_MAX, ConnectionLimits
-from odradek.web.host import Host, HostSettings
+from odradek.web.host import HostSettings
 from odradek.web.serving import CONNECTIONS_WAITING_MAX, GRACE_S, Served
 
 WEBSOCKET_MESSAGE_BYTES_MAX: Final = 1 << 16
@@ -140,7 +140,7 @@ def _abort(transport: asyncio.WriteTransport) -> None:
 
 
 @asynccontextmanager
-async def serving_http2(host: Host, settings: HostSettings, sockets: list[socket.socket], log: logging.Logger) -> AsyncIterator[Served]:
+async def serving_http2(host: ASGIApp, settings: HostSettings, sockets: list[socket.socket], log: logging.Logger) -> AsyncIterator[Served]:
     """Serve on bound sockets during the block. `log` receives hypercorn's errors. Raises StartRefused."""
     h2.StreamBuffer = _BoundedBuffer  # type: ignore[misc]
     hypercorn_protocol.H2Protocol = _Http2  # type: ignore[attr-defined, assignment]
@@ -160,7 +160,7 @@ async def serving_http2(host: Host, settings: HostSettings, sockets: list[socket
         await asyncio.gather(running, return_exceptions=True)
 
 
-async def _with_lifespan(host: Host, scope: Scope, receive: Receive, send: Send) -> None:
+async def _with_lifespan(host: ASGIApp, scope: Scope, receive: Receive, send: Send) -> None:
     if scope["type"] != "lifespan":
         await host(scope, receive, send)
         return

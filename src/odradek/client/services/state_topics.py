@@ -116,8 +116,12 @@ class StateTopics:
         replay: Callable[[ConsumerRecord], None],
         *,
         on_unreadable: Callable[[ClientError], None],
+        start_offsets: Mapping[TopicPartition, int] | None = None,
+        records_per_turn: int = RECORDS_AT_ONCE,
     ) -> None:
         """`on_unreadable` is called once per outage. Reading resumes automatically."""
+        self._start_offsets = start_offsets or {}
+        self._records_per_turn = records_per_turn
         self.producer = producer
         self.consumer = consumer
         self._partitions = partitions
@@ -135,6 +139,8 @@ class StateTopics:
         try:
             await self.consumer.start()
             await self.consumer.assign(self._partitions)
+            for partition, offset in self._start_offsets.items():
+                self.consumer.seek(partition, offset)
         except BaseException:
             await self.producer.close()
             raise
@@ -206,7 +212,7 @@ class StateTopics:
         is_lost = False
         while True:
             try:
-                records = await self.consumer.get_many(RECORDS_AT_ONCE)
+                records = await self.consumer.get_many(self._records_per_turn)
             except LogDiverged as divergence:
                 self.divergence = divergence
                 self._has_diverged.set()
@@ -221,3 +227,5 @@ class StateTopics:
             for record in records:
                 self._replay(record)
             self._has_read.set()
+            # A poll does not yield while the consumer has records.
+            await asyncio.sleep(0)

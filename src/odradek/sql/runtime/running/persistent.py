@@ -104,10 +104,9 @@ class PersistentQueries:
         services = self._services
         self._cleaned = set(services.state.retired)
         if services.state.retired and self._endpoint is not None:
-            names = [*await services.cluster.topic_names(), *(one.group_id for one in await services.cluster.admin.list_groups())]
-            self._cleaned = {
-                one for one in self._cleaned if not any(name.startswith(one) for name in names) and not self._directory(one).exists()
-            }
+            unfinished = await services.cluster.applications_with_remains(self._cleaned, await services.cluster.topic_names())
+            state_root = self._directory(services.settings.topic_prefix).parent
+            self._cleaned = {retired for retired in self._cleaned - unfinished if not (state_root / retired).exists()}
         self._is_open = True
         # A headless server has no command topic.
         if not services.settings[QUERIES_FILE]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from bisect import bisect_left
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, Final, Self, final
@@ -91,6 +92,14 @@ class Cluster:
         if among is None:
             return sorted((await self.admin.describe_topics(None)).topics)
         return sorted({partition.topic for partition in await self.partitions(among)}) if among else []
+
+    async def applications_with_remains(self, application_ids: Collection[str], topics: Iterable[str]) -> set[str]:
+        """Those that start the name of a group, or of one of these topics."""
+        if not application_ids:
+            return set()
+        names = sorted([*topics, *(group.group_id for group in await self.admin.list_groups())])
+        following = ((application_id, bisect_left(names, application_id)) for application_id in application_ids)
+        return {application_id for application_id, index in following if index < len(names) and names[index].startswith(application_id)}
 
     async def topic(self, name: str) -> TopicInfo | None:
         """Return None if the topic does not exist."""

@@ -11,13 +11,12 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import StartRefused
-from odradek.base.identifiers import LATEST_TIMESTAMP
 from odradek.client import BrokerError, ClientError, ConsumerRecord, Fenced, NewTopic, Producer, TopicPartition, TransactionAborted
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.services.core.usage import KEEPS_EVERYTHING
@@ -28,6 +27,8 @@ from odradek.sql.runtime.server.settings import COMMAND_MIN_ISR, SERVICE_ID
 log = logging.getLogger("odradek.sql")
 
 _CHECK_S: Final = 0.5
+# A command takes milliseconds, and the probes have to respond during a long replay.
+_COMMANDS_PER_TURN: Final = 8
 _FENCING: Final = (ErrorCode.PRODUCER_FENCED, ErrorCode.INVALID_PRODUCER_EPOCH, ErrorCode.INVALID_TXN_STATE)
 
 
@@ -62,15 +63,16 @@ class Append:
 
 @final
 class CommandLog:
-    """`on_record` receives each committed record in order, and must not raise."""
+    """`on_record` receives each committed record in order, and must not raise. `load_summary` returns the offset at which they start."""
 
-    def __init__(self, cluster: Cluster, on_record: Callable[[ConsumerRecord], None]) -> None:
+    def __init__(self, cluster: Cluster, on_record: Callable[[ConsumerRecord], None], load_summary: Callable[[], Awaitable[int]]) -> None:
         self.topic = f"{cluster.settings.topic_prefix}_command_topic"
         # Keeps the writers of one engine from fencing each other.
         self.lock = asyncio.Lock()
         self._partition = TopicPartition(self.topic, 0)
         self._cluster = cluster
         self._on_record = on_record
+        self._load_summary = load_summary
         self._reader: StateTopics | None = None
         self._failure: ClientError | None = None
         self._opening = asyncio.Lock()
@@ -83,6 +85,10 @@ class CommandLog:
     def is_outdated(self) -> bool:
         """Whether the replayed commands belong to a history that the topic no longer has."""
         return not self._is_current.is_set()
+
+    @property
+    def is_open(self) -> bool:
+        return self._reader is not None and not self.is_outdated
 
     def positions(self) -> dict[TopicPartition, int | None]:
         return {} if self._reader is None or self.is_outdated else self._reader.positions()
@@ -118,8 +124,17 @@ class CommandLog:
             if not count and not create:
                 return
             await (self._check(count) if count else self._create())
+            start_offset = await self._load_summary() if count else 0
             consumer = self._cluster.new_consumer(extra={"isolation.level": "read_committed"})
-            reader = StateTopics(self._cluster.new_producer(), consumer, [self._partition], self._on_record, on_unreadable=self._note)
+            reader = StateTopics(
+                self._cluster.new_producer(),
+                consumer,
+                [self._partition],
+                self._on_record,
+                on_unreadable=self._note,
+                start_offsets={self._partition: start_offset} if start_offset else None,
+                records_per_turn=_COMMANDS_PER_TURN,
+            )
             await self._stack.enter_async_context(reader)
             try:
                 await self._replay(reader)
@@ -155,7 +170,7 @@ class CommandLog:
 
     async def _replay(self, reader: StateTopics) -> None:
         """A long history may take any time, but an error that retries cannot fix ends the wait."""
-        replay = asyncio.ensure_future(reader.catch_up())
+        replay = asyncio.ensure_future(self._read_to_end(reader))
         try:
             while not (await asyncio.wait([replay], timeout=_CHECK_S))[0]:
                 if self._failure is not None and not self._failure.retriable:
@@ -169,8 +184,13 @@ class CommandLog:
         await self.wait_until_current()
         await self.open(create=False)
         if (reader := self._reader) is not None:
-            # On the reader's own connection, this request would wait for its long poll.
-            await reader.reached(await self._cluster.poll_stable_offsets([self._partition]))
+            await self._read_to_end(reader)
+
+    async def _read_to_end(self, reader: StateTopics) -> int:
+        # On the reader's own connection, this request would wait for its long poll.
+        ends = await self._cluster.poll_stable_offsets([self._partition])
+        await reader.reached(ends)
+        return ends[self._partition]
 
     async def reached(self, offset: int) -> None:
         """Wait until the records before `offset` are applied."""
@@ -196,6 +216,4 @@ class CommandLog:
         writing = {"transactional.id": self._cluster.settings[SERVICE_ID], "acks": "all", "enable.idempotence": True}
         async with self._cluster.new_producer(writing | (settings or {})) as producer:
             await reader.reached({})
-            end = (await reader.consumer.offsets_at(LATEST_TIMESTAMP))[self._partition]
-            await reader.reached({self._partition: end})
-            yield Append(producer, self.topic, end)
+            yield Append(producer, self.topic, await self._read_to_end(reader))

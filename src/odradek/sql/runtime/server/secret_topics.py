@@ -53,7 +53,7 @@ class SecretTopics:
         else:
             with suppress(ClientError, TimeoutError):
                 kind = await asyncio.wait_for(topic_kind(self._cluster.admin, topic), _RECHECK_S_MAX)
-        if len(self._kinds) >= _CACHED_MAX:
-            self._kinds.clear()
+        if self._kinds.pop(topic, None) is None and len(self._kinds) >= _CACHED_MAX:
+            del self._kinds[next(iter(self._kinds))]
         self._kinds[topic] = kind, self._now_s() + (_EMPTY_VALID_S if kind == "empty" else _VALID_S)
         return kind

@@ -6,6 +6,7 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import aclosing
 from dataclasses import replace
 from functools import lru_cache
 from typing import Any, Final, TypeVar, final
@@ -25,6 +26,7 @@ from odradek.sql.runtime.followed.followers import Followers
 from odradek.sql.runtime.server.activity import Activity
 from odradek.sql.runtime.server.cluster import Cluster, as_sql_errors
 from odradek.sql.runtime.server.command_log import CommandLog
+from odradek.sql.runtime.server.command_summary import CommandSummaries, Replayed, Statuses, Summary
 from odradek.sql.runtime.server.errors import Unavailable
 from odradek.sql.runtime.server.failure_marks import failure_mark
 from odradek.sql.runtime.server.owner_registry import OwnerRegistry
@@ -43,7 +45,7 @@ from odradek.sql.runtime.server.settings import (
     SESSION_POSITION,
     SqlSettings,
 )
-from odradek.sql.runtime.server.state import Outcome, State, decode_record, replay
+from odradek.sql.runtime.server.state import CommandRecord, Outcome, State, decode_record, replay
 from odradek.streams.runtime.cohort import Cohorts
 from odradek.streams.runtime.time_sharing import TimeSharing
 from odradek.web.access.access import Access
@@ -76,7 +78,7 @@ class Services:
         self.cluster = Cluster(settings)
         self.view_cohorts = Cohorts()
         self.view_time = TimeSharing()
-        self.commands = CommandLog(self.cluster, self._on_record)
+        self.commands = CommandLog(self.cluster, self._on_record, self._load_summary)
         self.column_cache = ColumnCache(settings[ADHOC_CACHE_BYTES])
         self.plans = PlanArchive(self.cluster)
         self.copies = CopySpace(settings[COPIES_BYTES], settings[COPIES_SPILL_BYTES])
@@ -109,14 +111,19 @@ class Services:
             lambda owner: HttpRegistry(url or "", self.settings.registry | {"odradek.owner": owner})
         )
         self.decoded_records = DecodedRecords()
-        self.state = State()
         self.copies.clear()
         self.failure: str | None = None
-        # The owner and the status of each recent command.
-        self.statuses: dict[str, tuple[str | None, dict[str, Any]]] = {}
-        self.recent_ids: deque[str] = deque(maxlen=_RECENT_MAX)
         # By the id of a statement that this server is running, the topics that it is about to delete.
         self.dropped_topics: dict[str, frozenset[str]] = {}
+        self._forget_commands()
+
+    def _forget_commands(self) -> None:
+        self.state = State()
+        self.statuses: Statuses = {}
+        self.recent_ids: deque[str] = deque(maxlen=_RECENT_MAX)
+        self.summaries = CommandSummaries(self.cluster, self.commands.topic, self.processing_log.topic)
+        # The offset and the id of the last command that was applied.
+        self._last_command = -1, ""
         self._next_offset = 0
 
     def formats_of(self, caller: Caller, application_id: str | None = None) -> Formats:
@@ -171,14 +178,49 @@ class Services:
                 extra = {"offset": stored.offset, "statement": record.statement}
                 log.warning("a command from a server that missed a restore is skipped; run its statement again", extra=extra)
                 return
-            environment = replace(self.environment(self.settings), view_plan=self.plans.plan(record.id))
-            outcome = replay(self.state, record, environment, self.settings.topic_prefix)
+            outcome = self._replay(self.state, record)
         except Exception as error:
             self.failure = f"the record at offset {stored.offset} of {stored.topic} cannot be applied: {error}"
             log.error("a command cannot be applied, so this server runs no queries", extra={"reason": self.failure})
             self._on_change()
             return
+        self._apply(stored, record, outcome)
+
+    def _replay(self, state: State, record: CommandRecord) -> Outcome:
+        environment = replace(self.environment(self.settings), view_plan=self.plans.plan(record.id))
+        return replay(state, record, environment, self.settings.topic_prefix)
+
+    def _apply(self, stored: ConsumerRecord, record: CommandRecord, outcome: Outcome) -> None:
+        self.summaries.ledger.add(stored.offset, record, self.state, outcome)
+        self._last_command = stored.offset, record.id
         if VIEW_PLAN not in record.facts:
             self.plans.note(record.id, outcome)
         self.recent_ids.append(record.id)
         self.adopt(outcome, stored.timestamp_ms, record.owner)
+
+    async def _load_summary(self) -> int:
+        """Return the offset of the first command that remains to be replayed."""
+        # An earlier call may have been interrupted.
+        self._forget_commands()
+        try:
+            if (summary := await self.summaries.load()) is not None:
+                await self._apply_summary(summary)
+        except Exception as error:
+            log.info("the summary of the commands cannot be used, so all are replayed", extra={"reason": str(error)})
+            self._forget_commands()
+        return self._next_offset
+
+    async def _apply_summary(self, summary: Summary) -> None:
+        async with aclosing(self.summaries.commands(summary)) as commands:
+            async for stored, record in commands:
+                self._apply(stored, record, self._replay(replace(self.state, command_count=record.sequence), record))
+                await asyncio.sleep(0)
+        self.state, self.statuses = summary.completed(self.state), dict(summary.statuses)
+        self._last_command = summary.last_offset, summary.last_id
+        self._next_offset = summary.last_offset + 1
+        self._on_change()
+
+    async def save_summary(self) -> None:
+        """Shorten the next start, if enough commands have become obsolete."""
+        if self.failure is None and self.commands.is_open and not self.state.is_terminated:
+            await self.summaries.save(Replayed(*self._last_command, self.state, dict(self.statuses)), self._replay)

@@ -22,6 +22,7 @@ def sql_usage(services: Services, cluster_id: str | None, caller: Caller) -> dic
     uses = [
         state_use(access, _USER, services.commands.topic, KEEPS_EVERYTHING, partitions=1),
         state_use(access, _USER, services.plans.topic),
+        Use(name=services.summaries.topic, role=Role.INTERNAL, user=_USER),
         Use(name=services.settings.peer_topic, role=Role.INTERNAL, user=_USER),
         Use(name=services.processing_log.topic, role=Role.INTERNAL, user=_USER),
     ]

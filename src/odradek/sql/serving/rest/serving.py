@@ -46,6 +46,7 @@ from odradek.web.passive import serving_passive
 from odradek.web.periodic import repeating
 from odradek.web.security_settings import reject_unenforced
 from odradek.web.serving import ServerAddress, TlsFiles, bound_sockets
+from odradek.web.start_gate import StartGate
 
 log = logging.getLogger("odradek.sql")
 
@@ -100,10 +101,14 @@ async def serving_sql(settings: SqlSettings, options: ServerOptions) -> AsyncIte
         )
         engine = Engine(settings, peers, access)
         application = Application(engine)
-        host = Host(application, hosting, access)
-        await stack.enter_async_context(engine)
-        stack.push_async_callback(application.subscriptions.close)
-        await stack.enter_async_context(repeating(_state_replicas(engine).complete, REPLICAS_CHECK_S))
+        gate = StartGate(Host(application, hosting, access))
+        # The listener opens first for the probes, and also closes first.
+        services = await stack.enter_async_context(AsyncExitStack())
+        served = await stack.enter_async_context(serving_http2(gate, hosting, sockets, logging.getLogger("odradek.sql.http")))
+        stack.callback(gate.close)
+        await services.enter_async_context(engine)
+        services.push_async_callback(application.subscriptions.close)
+        await services.enter_async_context(repeating(_state_replicas(engine).complete, REPLICAS_CHECK_S))
         postgres_port = None
         if options.postgres_port is not None:
             from odradek.sql.serving.postgres.server import serving_postgres
@@ -117,8 +122,8 @@ async def serving_sql(settings: SqlSettings, options: ServerOptions) -> AsyncIte
                 connections_max=settings[CONNECTIONS_MAX],
                 user_percent_max=settings[USER_PERCENT_MAX],
             )
-            postgres_port = await _open_postgres_port(stack, serving_at, options)
-        served = await stack.enter_async_context(serving_http2(host, hosting, sockets, logging.getLogger("odradek.sql.http")))
+            postgres_port = await _open_postgres_port(services, serving_at, options)
+        gate.open()
         stack.callback(engine.services.activity.stop_all)
         yield SqlServer(engine, served.url, postgres_port)
 
@@ -161,7 +166,7 @@ async def _open_postgres_port(
 
 def _state_replicas(engine: Engine) -> StateReplicas:
     services = engine.services
-    topics = services.commands.topic, services.plans.topic, engine.settings.peer_topic
+    topics = services.commands.topic, services.plans.topic, services.summaries.topic, engine.settings.peer_topic
     return StateReplicas(services.cluster.admin, dict.fromkeys(topics, services.cluster.intended_replicas))
 
 

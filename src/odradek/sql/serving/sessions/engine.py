@@ -29,6 +29,7 @@ from odradek.sql.engines.adhoc.column_cache import EXPIRY_INTERVAL_S
 from odradek.sql.engines.columnar.block_files import FileBudget
 from odradek.sql.engines.columnar.index_upkeep import IndexBuilder
 from odradek.sql.engines.duck.jobs import close_spare_workers
+from odradek.sql.engines.temporary_folders import remove_abandoned_folders
 from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.databases import DatabaseSource
 from odradek.sql.language.dialect import Dialect
@@ -76,6 +77,7 @@ _INDEX_WAIT_S: Final = 15.0
 _ACCESS_CHECK_S: Final = 1.0
 _COPIES_SWEEP_S: Final = 10.0
 _PLANS_SAVE_S: Final = 10.0
+_SUMMARY_SAVE_S: Final = 5.0
 _RELOAD_RETRIES_S: Final = Backoff(0.5, 10.0)
 
 
@@ -111,6 +113,7 @@ class Engine:
         if settings.without_effect:
             log.info("these settings have no effect: %s", ", ".join(settings.without_effect))
         async with AsyncExitStack() as stack:
+            await asyncio.to_thread(remove_abandoned_folders)
             await stack.enter_async_context(services.cluster)
             stack.push_async_callback(services.commands.close)
             stack.push_async_callback(services.processing_log.close)
@@ -151,6 +154,7 @@ class Engine:
                 await stack.enter_async_context(repeating(self._check_access, _ACCESS_CHECK_S))
                 # A server that is not upgraded yet can still create views.
                 await stack.enter_async_context(repeating(services.plans.save, _PLANS_SAVE_S))
+            await stack.enter_async_context(repeating(services.save_summary, _SUMMARY_SAVE_S))
             reloading = asyncio.create_task(self._reload_after_restores(), name="sql restores")
             stack.push_async_callback(asyncio.wait, [reloading])
             stack.callback(reloading.cancel)
@@ -329,7 +333,7 @@ class Engine:
         for name in deleted:
             permissions.caller.audit("DELETE", "TOPIC", name)
         with as_sql_errors():
-            own = {one.topic for one in await services.cluster.partitions([self.settings.peer_topic, services.plans.topic])}
+            own = await services.cluster.topic_names([self.settings.peer_topic, services.plans.topic, services.summaries.topic])
             await services.cluster.delete_topics([*deleted, *own])
         with suppress(SqlError):
             await services.cluster.delete_subjects([f"{name}-{part}" for name in topics for part in ("key", "value")])
