@@ -3,13 +3,15 @@
 import subprocess
 import sys
 import tempfile
+from types import SimpleNamespace
 
 import psycopg
 import pytest
 
-from odradek.client import AdminClient, Consumer, NewTopic, blocking
+from odradek.client import AdminClient, Consumer, ConsumerRecord, NewTopic, blocking
 from odradek.sql import connect
 from odradek.sql.engines.temporary_folders import TemporaryFolder
+from odradek.sql.serving.reads import printing
 from odradek.testing import Kafka
 from tests.support.sql_server import BROKER_SETTINGS, sql_server
 
@@ -54,3 +56,13 @@ def test_start_removes_the_folders_of_a_killed_process_and_no_others(broker, tmp
     with sql_server(broker.bootstrap, tmp_path / "state"):
         assert list(temporary.iterdir()) == [used.path]
     used.remove()
+
+
+def test_print_decodes_more_schemas_than_it_caches(monkeypatch):
+    monkeypatch.setattr(printing, "_SCHEMAS_MAX", 2)
+    registry = SimpleNamespace(schema=lambda schema_id: SimpleNamespace(schema_type=next(iter(printing.FORMAT_NAMES))))
+    printer = printing._Guesser(SimpleNamespace(registry=registry), "clicks", False)
+    monkeypatch.setattr(printer, "_new_reader", lambda schema: lambda data, headers: "decoded")
+    records = [ConsumerRecord("clicks", 0, 0, 0, None, b"\0" + schema_id.to_bytes(4) + b"x") for schema_id in (1, 2, 3, 1)]
+
+    assert list(map(printer.text, records)) == ["decoded"] * 4

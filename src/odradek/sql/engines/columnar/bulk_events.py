@@ -103,7 +103,7 @@ class BulkEvents:
             return None
         if ids not in self._decoders:
             if len(self._decoders) >= SCHEMAS_CACHED:
-                self._decoders.clear()
+                del self._decoders[next(iter(self._decoders))]
             self._decoders[ids] = self._new_decoder(*ids)
         decoder = self._decoders[ids]
         try:

@@ -180,6 +180,8 @@ class SourceCatalog:
             return None
         if self._compared[0] == self._record_count and self._compared[1] is state:
             return None
+        for collection in self._versions.keys() - self.published.tables.keys():
+            del self._versions[collection]
         for collection, table in self.published.tables.items():
             if collection not in self._versions or self._versions[collection][0] is not table:
                 self._versions[collection] = table, table_version(table)

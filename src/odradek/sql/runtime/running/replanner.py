@@ -70,6 +70,7 @@ class Replanner:
         """The views that need a command."""
         state = self._services.state
         if state is not self._state:
+            self._requested = {query_id: cause for query_id, cause in self._requested.items() if query_id in state.deployments}
             self._state, self._due = state, _due_views(state, self._requested)
             self._failures = {view: failure for view, failure in self._failures.items() if view in self._due}
         return self._due

@@ -58,8 +58,8 @@ class CommandLedger:
         changed = self._known(names)
         if outcome.command is not None and outcome.command.renamed is not None:
             old_name, new_name = outcome.command.renamed
-            required.add(numbers["relation", old_name])
-            numbers["relation", new_name] = numbers.pop(("relation", old_name))
+            numbers["relation", new_name] = numbers.pop(("relation", old_name), _PERMANENT)
+            required.add(numbers["relation", new_name])
         for name in sorted(names):
             if not _exists(name, after):
                 numbers.pop(name, None)

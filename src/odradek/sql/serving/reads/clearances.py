@@ -58,7 +58,7 @@ class Clearances:
         self._clearances: dict[Hashable, Clearance] = {}
 
     def forget_outdated(self) -> None:
-        if self._state is not self._services.state or len(self._clearances) > _CLEARANCES_MAX:
+        if self._state is not self._services.state:
             self._state, self._clearances = self._services.state, {}
 
     def find(self, names: tuple[str, ...], settings: SqlSettings, permissions: Permissions) -> Clearance | None:
@@ -105,10 +105,11 @@ class Clearances:
             if evidence != self._evidence(names, caller):
                 renewed = None
         finally:
-            if renewed is None:
-                clearances.pop(key, None)
-            else:
+            clearances.pop(key, None)
+            if renewed is not None:
                 clearances[key] = renewed
+            if len(clearances) > _CLEARANCES_MAX:
+                del clearances[next(iter(clearances))]
         return rows
 
     async def _new_clearance(self, plan: ReadPlan, warnings: Sequence[str], caller: Caller) -> Clearance | None:

@@ -211,6 +211,10 @@ class FreshReads:
     def _barrier(self, database: DatabaseSource) -> _Barrier:
         prefix, catalog = database.topic_prefix, self._catalogs.of(database)
         if prefix not in self._barriers:
+            in_use = {source.topic_prefix for source in self._services.state.catalog.databases.values()}
+            self._barriers = {
+                other: barrier for other, barrier in self._barriers.items() if other in in_use or (barrier.task and not barrier.task.done())
+            }
             self._barriers[prefix] = _Barrier(self._services.cluster, prefix, catalog)
         # The source may have been dropped and created again.
         self._barriers[prefix].catalog = catalog

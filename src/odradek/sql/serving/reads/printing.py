@@ -90,7 +90,9 @@ class _Guesser:
         self._is_key = is_key
         self._format = "unknown, no data processed"
         self._announced = ""
-        self._readers: dict[int | UUID, tuple[str, Callable[[bytes, Sequence[Header]], str]] | None] = {}
+        self._readers: dict[int | UUID, tuple[str, Callable[[bytes, Sequence[Header]], str]]] = {}
+        # Binary data can seem to start with a schema id. The limit keeps each such record from causing a request.
+        self._unknown_ids: set[int | UUID] = set()
 
     def news(self) -> list[str]:
         """The line that names the format, if that has changed."""
@@ -119,11 +121,14 @@ class _Guesser:
         return "BYTES", "".join(chr(byte) if chr(byte).isascii() and chr(byte).isprintable() else f"\\x{byte:02X}" for byte in data)
 
     def _reader(self, schema_id: int | UUID) -> tuple[str, Callable[[bytes, Sequence[Header]], str]] | None:
-        if schema_id not in self._readers and schema_id and len(self._readers) < _SCHEMAS_MAX:
-            self._readers[schema_id] = None
+        if schema_id and schema_id not in self._readers and schema_id not in self._unknown_ids and len(self._unknown_ids) < _SCHEMAS_MAX:
             with _unless_undecodable():
                 if (registry := self._formats.registry) and (schema := registry.schema(schema_id)):
                     self._readers[schema_id] = FORMAT_NAMES[schema.schema_type], self._new_reader(schema)
+            if schema_id not in self._readers:
+                self._unknown_ids.add(schema_id)
+            elif len(self._readers) > _SCHEMAS_MAX:
+                del self._readers[next(iter(self._readers))]
         return self._readers.get(schema_id)
 
     def _new_reader(self, schema: Schema) -> Callable[[bytes, Sequence[Header]], str]:
