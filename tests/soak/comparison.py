@@ -7,7 +7,7 @@ import json
 import re
 import time
 from collections import Counter
-from contextlib import closing
+from contextlib import closing, suppress
 from decimal import Decimal
 
 import httpx
@@ -16,7 +16,7 @@ from confluent_kafka.schema_registry import SchemaRegistryClient, SchemaRegistry
 from confluent_kafka.schema_registry.avro import AvroDeserializer
 from confluent_kafka.serialization import SerializationContext
 from pyiceberg.catalog.sql import SqlCatalog
-from pyiceberg.exceptions import NoSuchTableError
+from pyiceberg.exceptions import CommitFailedException, NoSuchTableError
 
 from tests.soak.deployment import CHANGES, ENTRIES, NODES, SERVICES
 from tests.support.polling import Deadline
@@ -27,6 +27,7 @@ REPORTS = {
     "the mirror": (["mirror"], "went back to an earlier offset.*entries"),
     "the Iceberg table": (NODES, "lost records that the table has"),
 }
+OWNER_REMEDY = re.compile(r"set the table property odradek\.owner=([^;]+);")
 RETRY_S = 2
 
 
@@ -46,6 +47,7 @@ class Comparison:
         # What each copy had in excess of its source at the previous comparison.
         self._surplus = {"the mirror": Counter(), "the Iceberg table": Counter()}
         self._catalog = None
+        self._log_offsets = dict.fromkeys(NODES, 0)
         self.entry_count = 0
 
     def wait_until_equal(self, streams, *, has_gap):
@@ -53,6 +55,8 @@ class Comparison:
         deadline = Deadline()
         while True:
             self._deployment.check_running()
+            if has_gap:
+                self._transfer_table()
             reported = {target for target in REPORTS if has_gap and self._report_count(target) > self._report_counts[target]}
             try:
                 self._compare(streams, reported)
@@ -63,7 +67,19 @@ class Comparison:
                     raise
                 time.sleep(RETRY_S)
         self._report_counts = Counter({target: self._report_count(target) for target in REPORTS})
+        self._log_offsets = {name: len(self._deployment.log(name)) for name in NODES}
         return sorted(reported)
+
+    def _transfer_table(self):
+        """Follow the remedy that a restored cluster has logged since the previous comparison."""
+        new_lines = "".join(self._deployment.log(name)[offset:] for name, offset in self._log_offsets.items())
+        remedy = OWNER_REMEDY.search(new_lines)
+        if remedy is None:
+            return
+        table = self.table()
+        if table.properties.get("odradek.owner") != remedy[1]:
+            with suppress(CommitFailedException):
+                table.transaction().set_properties({"odradek.owner": remedy[1]}).commit_transaction()
 
     def table(self):
         path = self._deployment.directory / "data/tables/catalog.db"
