@@ -10,7 +10,6 @@ import resource
 import socket
 import time
 from collections.abc import Callable, Iterator
-from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -47,7 +46,6 @@ METADATA_VERSION: Final = 12
 TOPICS_MAX: Final = 30
 GROUPS_MAX: Final = 20
 CONNECTIONS_MAX: Final = 150
-REQUESTS_UNREAD: Final = 30
 SETTINGS: Final = {
     "socket.send.buffer.bytes": "65536",
     "offsets.topic.num.partitions": "1",
@@ -57,7 +55,7 @@ SETTINGS: Final = {
     "odradek.login.max.ms": "1000",
     "odradek.request.max.ms": "1000",
     "odradek.request.max.names": "10000",
-    "odradek.unsent.responses.max.bytes": str(4 * MEGABYTE),
+    "odradek.unsent.responses.max.bytes": str(20 * MEGABYTE),
     "odradek.auto.create.topics.max": str(TOPICS_MAX),
     "odradek.groups.per.partition.max": str(GROUPS_MAX),
     "odradek.opened.batch.max.bytes": str(2 * MEGABYTE),
@@ -172,27 +170,25 @@ def test_client_is_disconnected_when_its_request_does_not_come(greedy: Greedy, n
 
 
 def test_client_is_disconnected_when_it_reads_no_responses(greedy: Greedy, neighbour: Neighbour) -> None:
-    """Each asks for more than the socket holds, and less than the node would take from one of them."""
-    names = [MetadataRequestTopic(name=f"{number:0200}") for number in range(500)]
+    """Each response has 8 MB, which is twice Linux's largest send buffer, but less than the node's limit."""
+    names = [MetadataRequestTopic(name=str(number).zfill(8_000)) for number in range(1_000)]
     request = MetadataRequest(topics=names, allow_auto_topic_creation=False)
     wires = [greedy.connect() for _ in range(8)]
     for wire in wires:
-        # The node can close the connection before the last request is sent.
-        with suppress(ConnectionError):
-            for _ in range(REQUESTS_UNREAD):
-                wire.send(request, METADATA_VERSION)
+        wire.send(request, METADATA_VERSION)
         neighbour.is_served()
 
+    # Reading before the node has handled the requests would keep the unsent responses below the limit.
+    assert_eventually(lambda: "odradek.unsent.responses.max.bytes" in greedy.node.log_tail(), True)
     assert any(map(was_cut_off, wires))
     for wire in wires:
         wire.close()
 
 
 def was_cut_off(wire: WireClient) -> bool:
-    """Whether fewer responses come than were asked for."""
+    """Whether the connection ends before the whole response has arrived."""
     try:
-        for _ in range(REQUESTS_UNREAD):
-            wire.receive(MetadataResponse, METADATA_VERSION)
+        wire.receive(MetadataResponse, METADATA_VERSION)
     except ConnectionError:
         return True
     return False
