@@ -1,6 +1,7 @@
 """A view's writer and its indexes, in one thread and without Kafka."""
 
 from odradek.sql.engines.columnar.block_files import CopyDirectory, FileBudget
+from odradek.sql.engines.columnar.checkpoints import save_view
 from odradek.sql.engines.columnar.differences import difference
 from odradek.sql.engines.columnar.index_upkeep import IndexBuilder
 from odradek.sql.engines.columnar.view_writer import ViewWriter
@@ -36,7 +37,11 @@ class StoredView:
         builder = IndexBuilder(lambda: catalog, now_s=lambda: self.now_s)
         builder.submit = self.builds.append
         self.writer = ViewWriter(self.source, self.step, self.directory, builder)
-        return self.writer.load()
+        loaded = self.writer.load()
+        return loaded and loaded.note
+
+    def save(self, note):
+        save_view(self.directory, self.writer.image(), note, {})
 
     def close(self):
         self.writer.close()

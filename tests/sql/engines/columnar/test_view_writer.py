@@ -160,7 +160,7 @@ def test_view_equals_a_dict_after_any_history(tmp_path, caplog, key):
         else:
             view.writer.apply(changes, now_ms)
         if rng.random() < 0.1:
-            view.writer.save(b"note")
+            view.save(b"note")
             if rng.random() < 0.5:
                 earlier = [entry for entry in earlier if not entry[0].blocks] or [(None, {}, Counter())]
                 view.close()
@@ -198,7 +198,7 @@ def test_difference_counts_only_changed_rows_when_blocks_were_merged_or_saved(tm
         before = view.writer.snapshot
         view.writer.apply([((number, "old"), -1), ((number, "new"), 1)], 1)
         if number % 100 == 0:
-            view.writer.save(b"")
+            view.save(b"")
         assert difference(before, view.writer.snapshot).count == 2
 
 
@@ -235,7 +235,7 @@ def test_rows_from_a_topic_keep_their_timestamps_when_the_result_has_them(tmp_pa
 def test_view_starts_empty_when_its_checkpoint_is_damaged(tmp_path, damaged):
     view = StoredView(tmp_path, SIMPLE, 1)
     view.writer.apply([((1, "a"), 1)], 0)
-    view.writer.save(b"note")
+    view.save(b"note")
     view.close()
     (path,) = tmp_path.glob(damaged)
     path.write_bytes(path.read_bytes()[:-1] + b"?")
@@ -245,7 +245,7 @@ def test_view_starts_empty_when_its_checkpoint_is_damaged(tmp_path, damaged):
 def test_view_starts_empty_when_its_checkpoint_has_other_types(tmp_path):
     view = StoredView(tmp_path, SIMPLE, 1)
     view.writer.apply([((1, "a"), 1)], 0)
-    view.writer.save(b"note")
+    view.save(b"note")
     view.close()
     assert StoredView(tmp_path, {"ID": t.INTEGER, "NOTE": t.BYTES}, 1).rows() == []
 

@@ -1,7 +1,8 @@
 """Compares maintainers with each other and with DuckDB, after every batch of changes. A seed stands for one history and about ten views.
 
 The maintainers of a view have different limits, and must agree in the bytes of their rows and in their counts of problems. Some apply the
-changes, one recomputes in Python, and one recomputes in DuckDB. The generator's streams become tables here. A seed also selects a variant:
+changes, one recomputes in Python, and one recomputes in DuckDB. Those with random limits also apply changes in parts, and are stopped
+and killed between batches. The generator's streams become tables here. A seed also selects a variant:
 
     plain     the rows must also equal those of a plain DuckDB query
     wide      the same, with decimals as wide as those of followed tables
@@ -59,6 +60,7 @@ def random_limits(rng):
         batch_rows=rng.choice((1, 3, 4_096)),
         state_memory_bytes=rng.choice((1_000, NEVER, NEVER, NEVER)),
         spool_memory_bytes=rng.choice((0, NEVER)),
+        part_rows=rng.choice((4, 20, NEVER)),
     )
 
 
@@ -150,6 +152,7 @@ def run(case, counts, variant=None):
     ends = sorted(rng.sample(range(rng.choice((0, len(case.changes) // 2)), len(case.changes)), BATCH_COUNT - 2))
     ends = sorted([*ends, ends[-1] + 1, len(case.changes)])
     times_ms = [*sorted(rng.sample(clocks.readings(rng), BATCH_COUNT - 1)), clocks.END_MS]
+    restart_rng = random.Random(f"{case.seed} restarts")
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         maintained = {}
@@ -158,12 +161,14 @@ def run(case, counts, variant=None):
             limits = [IN_PYTHON, IN_DUCKDB, IN_PYTHON, random_limits(limit_rng), random_limits(limit_rng)]
             maintained[name] = [(each, MaintainedView(plan, functions, directory, each)) for each in limits]
             for _, view in maintained[name]:
-                stack.callback(view.maintainer.close)
+                stack.callback(view.close)
         for start, end, now_ms in zip([0, *ends], ends, times_ms, strict=False):
             tables = history.apply(case.changes[start:end])
             for name, views in maintained.items():
                 if difference := check_view(name, views, tables, now_ms, is_first=start == 0):
                     return [difference]
+                for _, view in views[3:]:
+                    interrupt(view, restart_rng, counts)
                 tables[name.upper()] = views[0][1].as_table()
                 counts["results with problems"] += bool(views[0][1].maintainer.problem_counts)
             if variant in ("plain", "wide"):
@@ -174,6 +179,16 @@ def run(case, counts, variant=None):
             for _, view in views:
                 counts.update(view.outcomes)
     return []
+
+
+def interrupt(view, rng, counts):
+    """After a kill, the next change leads from an earlier version to the next one."""
+    event = rng.choice(("nothing", "checkpoint", "clean stops", "kills"))
+    if event in ("checkpoint", "clean stops"):
+        view.save()
+    if event in ("clean stops", "kills") and view.is_saved:
+        view.restart()
+        counts[event] += 1
 
 
 def check_view(name, views, tables, now_ms, is_first):

@@ -1,17 +1,22 @@
 """Tables in memory for a maintainer, and a view that keeps its result."""
 
 from collections import Counter, defaultdict
-from functools import cached_property
+from contextlib import closing
+from functools import cached_property, partial
 from itertools import count
+from zlib import crc32
 
+import msgspec
 import pyarrow as pa
 
 from odradek.sql.engines.adhoc.sources import ColumnBatch
 from odradek.sql.engines.duck.storage import storage_of
 from odradek.sql.engines.maintenance.columns import changes_of
-from odradek.sql.engines.maintenance.contract import Changed
+from odradek.sql.engines.maintenance.contract import Changed, ChangedInParts
 from odradek.sql.engines.maintenance.limits import Limits
 from odradek.sql.engines.maintenance.maintainer import Maintainer
+from odradek.sql.engines.maintenance.saved_state import MaintainerState
+from odradek.sql.engines.maintenance.work import OverBudget
 from odradek.sql.engines.views.encoding import normalized, pack
 from odradek.sql.engines.views.plan import ROW_ID
 from odradek.sql.engines.views.planning import plan_view
@@ -113,6 +118,25 @@ class MemoryChange:
     def changed_count(self):
         return sum(map(len, self._differences))
 
+    @property
+    def changed_bytes(self):
+        return self.changed_count
+
+    def parts(self, count):
+        """A hash of its key decides the part of a row."""
+        key_names = [column.name for column in self.after.schema.keys]
+
+        def numbered(table):
+            keys = table.picked(table.rows, key_names)
+            return [(crc32(table._key(key_names, key)) % count, row) for key, row in zip(keys, table.rows, strict=True)]
+
+        old, new, before = numbered(self.before), numbered(self.after), self.before
+        for last in range(count):
+            rows = [row for number, row in new if number <= last] + [row for number, row in old if number > last]
+            after = MemoryTable(self.after.schema, rows, self.after.reads)
+            yield MemoryChange(before, after)
+            before = after
+
     def changes(self, names):
         net = Bag()
         for rows, weight in zip(self._differences, (-1, 1), strict=True):
@@ -142,8 +166,36 @@ class MaintainedView:
     def __init__(self, plan, functions, directory, limits=None, pacer=None):
         self.plan, self.failures, self.outcomes, self.result = plan, [], Counter(), Bag()
         options = {"directory": directory, "log": self.failures.append, "limits": limits or Limits(), "pacer": pacer}
-        self.maintainer = Maintainer(plan, functions, **options)
-        self._tables = None
+        self._new_maintainer = partial(Maintainer, plan, functions, **options)
+        self.maintainer = self._new_maintainer()
+        self._tables = self._saved = None
+        self._directory = directory
+
+    def save(self):
+        """The image is read only at the restart, so the maintainer advances meanwhile."""
+        if self._saved is not None:
+            self._saved[1].close()
+        state, image = self.maintainer.save()
+        self._saved = msgspec.msgpack.encode(state), image, self._tables, dict(self.result.changes)
+
+    def restart(self):
+        """Return to the last `save`, with another maintainer."""
+        (data, image, self._tables, self.result.changes), self._saved = self._saved, None
+        file = self._directory / "saved"
+        with closing(image):
+            file.write_bytes(b"".join(image.chunks()))
+        self.maintainer.close()
+        self.maintainer = self._new_maintainer()
+        self.maintainer.restore(msgspec.msgpack.decode(data, type=MaintainerState), file)
+
+    @property
+    def is_saved(self):
+        return self._saved is not None
+
+    def close(self):
+        if self._saved is not None:
+            self._saved[1].close()
+        self.maintainer.close()
 
     def recompute(self, tables, now_ms=0):
         self._tables = dict(tables)
@@ -159,6 +211,13 @@ class MaintainedView:
         self.outcomes[type(outcome).__name__] += 1
         if isinstance(outcome, Changed):
             self.result.add(outcome.changes)
+        elif isinstance(outcome, ChangedInParts):
+            try:
+                for part in outcome.parts:
+                    self.result.add(part)
+            except OverBudget:
+                self.outcomes["abandoned parts"] += 1
+                self.recompute(tables, now_ms)
         else:
             self._replace(outcome)
         return self

@@ -74,6 +74,9 @@ class Books(Bank):
         return f"{self.name}_{view}".upper()
 
     def published(self, view):
+        return [row for _, row in self.keyed_records(view)]
+
+    def keyed_records(self, view):
         services = self.platform.engine.services
 
         async def read():
@@ -86,7 +89,7 @@ class Books(Bank):
             return records
 
         records = asyncio.run_coroutine_threadsafe(read(), services.loop).result(TIMEOUT_S)
-        return [record.value and tuple(json.loads(record.value).values()) for record in records]
+        return [(record.key, record.value and tuple(json.loads(record.value).values())) for record in records]
 
     def refreshed(self, view, client=None):
         self.run(f"REFRESH MATERIALIZED VIEW @{view}", client)

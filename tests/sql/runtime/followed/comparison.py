@@ -10,8 +10,9 @@ the same commit. A session's reads must be in commit order, also if it moves bet
 A session that reads its own writes, with or without their position, must have the last commit.
 A subscriber must see only commits, in order. Some transactions have a row that is too large for Kafka, which the source withholds.
 
-Materialized views are stacked on the tables and on each other. One is replaced, one is paused, and a server loses its disk. Only a read
-that warns of a view's earlier commit may differ. Each view's topic must have the result of a commit after each of its Kafka transactions.
+Materialized views are stacked on the tables and on each other. One is replaced, one is paused, a server loses its disk, and each stops
+gracefully. One transaction is so large that the views apply it in parts. Only a read that warns of a view's earlier commit may differ.
+Each view's topic must have the result of a commit after each of its Kafka transactions.
 """
 
 import argparse
@@ -34,6 +35,7 @@ import pymysql
 
 from odradek.sql import SqlError, connect, subscribe
 from odradek.sql.client.server_address import ServerUnreachable
+from odradek.sql.engines.maintenance.limits import Limits
 from odradek.sql.faults import INCOMPLETE
 from odradek.sql.runtime.followed.rounds import PARTIAL_TABLES_MIN
 from odradek.sql.serving.reads.planning import SMALL_TABLE_ROWS_MAX
@@ -71,7 +73,7 @@ OWN_WRITES_QUERIES = tuple(query for query in (*QUERIES, *INDEX_QUERIES) if "doc
 INDEXES = {"accounts_k": "accounts (k)", "accounts_x": "accounts (x)", "orders_k": "orders (k)", "notes_k": "notes (k)"}
 SUBSCRIBED = "SELECT id, k, x FROM accounts"
 FAULTS = ("truncate", "add_column", "rewrite", "replace_index", "kill", "kill_second", "new_table", "change_rare", "withhold")
-FAULTS += ("replace_view", "pause_view", "lose_disk")
+FAULTS += ("replace_view", "pause_view", "lose_disk", "stop", "stop_second", "large_transaction")
 EARLIER_COMMIT = re.compile("The view .* shows an earlier commit|the view is paused")
 SESSION_POSITION = "ksql.session.position"
 OWN_WRITES = "ksql.query.read.your.writes"
@@ -310,6 +312,19 @@ class History:
     def _kill_second(self):
         self._restart(self._services.second)
 
+    def _stop(self):
+        self._restart(self._services.node, is_graceful=True)
+
+    def _stop_second(self):
+        self._restart(self._services.second, is_graceful=True)
+
+    def _large_transaction(self):
+        """Each row has a group of its own."""
+        keys = range(10_000, 10_000 + Limits().part_rows + 1_000)
+        self._commit([f"INSERT INTO notes VALUES {', '.join(f'({key}, {key}, 1)' for key in keys)}"])
+        self._read_own_writes()
+        self._commit([f"DELETE FROM notes WHERE id >= {keys.start}"])
+
     def _replace_view(self):
         with self._services.connect(self._name, self._rng.randrange(2)) as sql:
             self._views.replace(sql)
@@ -330,8 +345,11 @@ class History:
     def _lose_disk(self):
         self._restart(self._services.second, f"{self._services.directory}/second")
 
-    def _restart(self, command, lost_directory=None):
-        command.kill()
+    def _restart(self, command, lost_directory=None, is_graceful=False):
+        if is_graceful:
+            command.stop()
+        else:
+            command.kill()
         if lost_directory is not None:
             shutil.rmtree(lost_directory)
         self._write_some()

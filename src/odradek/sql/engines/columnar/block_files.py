@@ -7,13 +7,14 @@ first use in a process, and again if its size or modification time has changed.
 from __future__ import annotations
 
 import os
+import secrets
 import shutil
 import sys
 import tempfile
 import threading
 import weakref
 import zlib
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final, final
@@ -38,6 +39,9 @@ _INDEX_LIMIT_RATIO: Final = 0.75
 _INDEX_RESERVE_FACTOR: Final = 2
 _TABLE_SUFFIX: Final = ".arrows"
 _INDEX_SUFFIX: Final = ".index"
+# Such files do not count against the tables' limit: a hard link to a file of another directory, and the state of a view.
+LINK_SUFFIX: Final = ".link"
+_STATE_SUFFIX: Final = ".state"
 _MAPPINGS_MAX: Final = 4_096
 _CHECKSUM_BYTES: Final = 4
 
@@ -83,6 +87,8 @@ class FileBudget:
             self.mapped_bytes -= size_bytes
 
     def count_disk(self, path: Path, size_bytes: int) -> None:
+        if path.suffix in (LINK_SUFFIX, _STATE_SUFFIX):
+            return
         with self._lock:
             self.disk_bytes += size_bytes
             if path.suffix == _INDEX_SUFFIX:
@@ -111,6 +117,12 @@ class BlockFile:
         self._verified_state = self._state() if is_new else None
         self._budget.count_disk(self.path, size_bytes)
         weakref.finalize(self, directory.release, self.path, size_bytes).atexit = False
+
+    @property
+    def identity(self) -> tuple[str, int, int]:
+        """A link has that of its original."""
+        name = self.path.stem.partition("-")[2] if self.path.suffix == LINK_SUFFIX else self.path.name
+        return name, self.size_bytes, self.checksum
 
     @property
     def was_verified(self) -> bool:
@@ -159,6 +171,8 @@ class CopyDirectory:
         self.budget = budget
         self._listed: Collection[BlockFile] = ()
         self._keeps_files = False
+        self._links: weakref.WeakKeyDictionary[BlockFile, BlockFile] = weakref.WeakKeyDictionary()
+        self.has_checkpoint = False
 
     def store_index(self, batch: pa.RecordBatch) -> pa.RecordBatch | BlockFile:
         return batch if batch.nbytes < INDEX_FILE_BYTES_MIN else self.write(batch, is_index=True)
@@ -168,19 +182,45 @@ class CopyDirectory:
             if is_index:
                 self.budget.check_index_space(batch.nbytes)
             self._check_space(batch.nbytes, _INDEX_RESERVE_FACTOR if is_index else 1)
-            descriptor, name = tempfile.mkstemp(_INDEX_SUFFIX if is_index else _TABLE_SUFFIX, "", self.path)
-            path = Path(name)
-            checksum = 0
-            try:
-                with os.fdopen(descriptor, "wb") as file:
-                    for message in (batch.schema.serialize(), batch.serialize()):
-                        file.write(message)
-                        checksum = zlib.crc32(message, checksum)
-                    size_bytes = file.tell()
-            except OSError:
-                path.unlink()
-                raise
+            return self._write_file(_INDEX_SUFFIX if is_index else _TABLE_SUFFIX, (batch.schema.serialize(), batch.serialize()))
+
+    def write_chunks(self, chunks: Iterable[bytes]) -> BlockFile:
+        """Write a file that has no rows. Like an index, it gives way to the tables."""
+
+        def checked_chunks() -> Iterator[bytes]:
+            for chunk in chunks:
+                self._check_space(0, _INDEX_RESERVE_FACTOR)
+                yield chunk
+
+        with self._writing():
+            return self._write_file(_STATE_SUFFIX, checked_chunks())
+
+    def _write_file(self, suffix: str, chunks: Iterable[bytes | pa.Buffer]) -> BlockFile:
+        descriptor, name = tempfile.mkstemp(suffix, "", self.path)
+        path = Path(name)
+        checksum = 0
+        try:
+            with os.fdopen(descriptor, "wb") as file:
+                for chunk in chunks:
+                    file.write(chunk)
+                    checksum = zlib.crc32(chunk, checksum)
+                size_bytes = file.tell()
+        except BaseException:
+            path.unlink()
+            raise
         return BlockFile(self, path.name, size_bytes, checksum, is_new=True)
+
+    def own(self, file: BlockFile) -> BlockFile:
+        """Return the file if it is in this directory, and otherwise a hard link to it. Raises DamagedCopy."""
+        if file.path.parent == self.path:
+            return file
+        if file not in self._links:
+            file.verify()
+            name = f"{secrets.token_hex(4)}-{file.path.name}{LINK_SUFFIX}"
+            with self._writing():
+                os.link(file.path, self.path / name)
+            self._links[file] = BlockFile(self, name, file.size_bytes, file.checksum, is_new=True)
+        return self._links[file]
 
     def _check_space(self, size_bytes: int, reserve_factor: int) -> None:
         limit = self.budget.disk_bytes_max
@@ -212,7 +252,7 @@ class CopyDirectory:
             _sync(draft)
             draft.replace(self.path / CHECKPOINT)
             _sync(self.path)
-        self._listed = files
+        self._listed, self.has_checkpoint = files, True
 
     def read_checkpoint(self) -> bytes | None:
         """Raises DamagedCopy."""
@@ -226,6 +266,7 @@ class CopyDirectory:
         data = stored[_CHECKSUM_BYTES:]
         if zlib.crc32(data).to_bytes(_CHECKSUM_BYTES) != stored[:_CHECKSUM_BYTES]:
             raise DamagedCopy(path, "its checksum is wrong")
+        self.has_checkpoint = True
         return data
 
     def adopt(self, files: Collection[BlockFile]) -> None:
@@ -242,7 +283,7 @@ class CopyDirectory:
     def remove_checkpoint(self) -> None:
         with suppress(OSError):
             (self.path / CHECKPOINT).unlink()
-        self._listed = ()
+        self._listed, self.has_checkpoint = (), False
 
     def release(self, path: Path, size_bytes: int) -> None:
         self.budget.unmap(path)

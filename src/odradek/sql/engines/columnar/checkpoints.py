@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import fields, replace
-from typing import Any, Final, TypeVar
+from functools import cache, partial
+from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
 
 from odradek import __version__
+from odradek.sql.engines.columnar.arrays import concatenated
 from odradek.sql.engines.columnar.block_files import BlockFile, CopyDirectory
-from odradek.sql.engines.columnar.blocks import Block
+from odradek.sql.engines.columnar.blocks import Block, key_order, new_blocks
 from odradek.sql.engines.columnar.index_upkeep import IndexUpkeep
 from odradek.sql.engines.columnar.space import NoSpace
 from odradek.sql.engines.columnar.table_index import TableIndex
@@ -20,7 +22,7 @@ from odradek.sql.engines.views.indexes import IndexColumns
 
 # Another release may decode a record differently. Raise the number when the files change between two releases.
 _HEADER: Final = f"odradek {__version__} table copy 2\n".encode()
-_VIEW_HEADER: Final = f"odradek {__version__} view 1\n".encode()
+_VIEW_HEADER: Final = f"odradek {__version__} view 2\n".encode()
 _BLOCK_FIELDS: Final = [field.name for field in fields(Block) if field.name != "content"]
 
 
@@ -59,15 +61,30 @@ class CopyState(msgspec.Struct, kw_only=True):
     indexes: list[IndexState] = []
 
 
+class OtherRows(msgspec.Struct):
+    blocks: list[Any]
+
+
 class ViewState(msgspec.Struct, kw_only=True):
-    """The rows of a view. `note` is what its circuit knows about them."""
+    """The rows of a view. Its circuit adds a note, further snapshots by name, and a file, which is listed like that of a block."""
 
     types: list[str]
     next_serial: int
     hidden_count: int
     note: bytes
-    blocks: list[Any] = []
-    indexes: list[IndexState] = []
+    blocks: list[Any]
+    indexes: list[IndexState]
+    others: dict[str, OtherRows]
+    attachment: Any
+
+
+class ViewImage(NamedTuple):
+    """The rows of a view at one time."""
+
+    snapshot: TableSnapshot
+    types: list[str]
+    next_serial: int
+    hidden_count: int
 
 
 _State = TypeVar("_State", CopyState, ViewState)
@@ -107,20 +124,44 @@ def _index_states(snapshot: TableSnapshot) -> list[IndexState]:
 
 def save(directory: CopyDirectory, snapshot: TableSnapshot, following: Following) -> TableSnapshot:
     """Return an equal snapshot whose blocks are all in files, without the indexes that do not fit. Raises NoSpace and DamagedCopy."""
-    saved = _saved(directory, snapshot)
+    saved = _saved(directory, snapshot, _in_files(directory, snapshot.blocks, is_index=False))
     _write(directory, _HEADER, state_of(saved, following))
     return saved
 
 
-def save_view(directory: CopyDirectory, snapshot: TableSnapshot, state: ViewState) -> TableSnapshot:
-    """Like `save`. The blocks and the indexes are those of the snapshot."""
-    saved = _saved(directory, snapshot)
-    _write(directory, _VIEW_HEADER, msgspec.structs.replace(state, blocks=list(saved.blocks), indexes=_index_states(saved)))
-    return saved
+def save_view(
+    directory: CopyDirectory, image: ViewImage, note: bytes, others: Mapping[str, TableSnapshot], attachment: BlockFile | None = None
+) -> None:
+    """Of the other snapshots, which can be those of other directories, this saves only the rows. Raises NoSpace and DamagedCopy."""
+    saved = _saved(directory, image.snapshot, _in_few_files(directory, image.snapshot))
+    state = ViewState(
+        types=image.types,
+        next_serial=image.next_serial,
+        hidden_count=image.hidden_count,
+        note=note,
+        blocks=list(saved.blocks),
+        indexes=_index_states(saved),
+        others={name: OtherRows(_in_few_files(directory, snapshot)) for name, snapshot in others.items()},
+        attachment=attachment,
+    )
+    _write(directory, _VIEW_HEADER, state)
 
 
-def _saved(directory: CopyDirectory, snapshot: TableSnapshot) -> TableSnapshot:
-    blocks = _in_files(directory, snapshot.blocks, is_index=False)
+def _in_few_files(directory: CopyDirectory, snapshot: TableSnapshot) -> list[Block]:
+    """Each file costs a page of the disk and a flush, so the blocks that are in memory share one."""
+    layout, blocks, in_memory = snapshot.layout, [], []
+    for block in snapshot.blocks:
+        if isinstance(block.content, BlockFile):
+            blocks.append(replace(block, content=directory.own(block.content)))
+        else:
+            in_memory.append(block.only_live(layout.select(block.read(), layout.schema.names)))
+    if in_memory:
+        rows = concatenated(in_memory)
+        blocks += new_blocks(rows, key_order(rows), 0, directory.write)
+    return blocks
+
+
+def _saved(directory: CopyDirectory, snapshot: TableSnapshot, blocks: Sequence[Block]) -> TableSnapshot:
     indexes = {}
     for columns, index in snapshot.indexes.items():
         try:
@@ -135,6 +176,8 @@ def _write(directory: CopyDirectory, header: bytes, state: CopyState | ViewState
     files = _files_of(state)
     for part in _parts_of(state):
         part.blocks = list(map(_listed, part.blocks))
+    if isinstance(state, ViewState) and state.attachment is not None:
+        state.attachment = state.attachment.path.name, state.attachment.size_bytes, state.attachment.checksum
     directory.write_checkpoint(header + msgspec.msgpack.encode(state), files)
 
 
@@ -145,12 +188,16 @@ def _in_files(directory: CopyDirectory, blocks: Sequence[Block], *, is_index: bo
     ]
 
 
-def _parts_of(state: CopyState | ViewState) -> list[CopyState | ViewState | IndexState]:
-    return [state, *state.indexes]
+def _parts_of(state: CopyState | ViewState) -> list[CopyState | ViewState | IndexState | OtherRows]:
+    others = state.others.values() if isinstance(state, ViewState) else ()
+    return [state, *state.indexes, *others]
 
 
 def _files_of(state: CopyState | ViewState) -> list[BlockFile]:
-    return [block.content for part in _parts_of(state) for block in part.blocks]
+    files = [block.content for part in _parts_of(state) for block in part.blocks]
+    if isinstance(state, ViewState) and state.attachment is not None:
+        files.append(state.attachment)
+    return files
 
 
 def _listed(block: Block) -> tuple[str, int, int, dict[str, Any]]:
@@ -176,8 +223,12 @@ def _load(directory: CopyDirectory, header: bytes, state_type: type[_State]) -> 
         if data is None or not data.startswith(header):
             return None
         state = msgspec.msgpack.decode(data.removeprefix(header), type=state_type)
+        # Two snapshots can share a file, which only one object may delete.
+        file_of = cache(partial(BlockFile, directory))
         for part in _parts_of(state):
-            part.blocks = [Block(content=BlockFile(directory, *file), **others) for *file, others in part.blocks]
+            part.blocks = [Block(content=file_of(*file), **others) for *file, others in part.blocks]
+        if isinstance(state, ViewState) and state.attachment is not None:
+            state.attachment = file_of(*state.attachment)
         files = _files_of(state)
         return state
     finally:

@@ -6,12 +6,14 @@ blocks, where their partitions and offsets identify them. So a difference costs 
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from itertools import repeat
 from typing import Final, TypeAlias, final
 
 import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
 
 from odradek.sql.engines.adhoc.avro_cursor import Numbers
 from odradek.sql.engines.columnar.arrays import arrow_of, flags_of, numbers_of
@@ -19,7 +21,7 @@ from odradek.sql.engines.columnar.block_rows import HAS_ROW, KEY, SortedKeys
 from odradek.sql.engines.columnar.blocks import TIMESTAMP, Block, rows_only_in
 from odradek.sql.engines.columnar.table_layout import OFFSET, PARTITION, TableLayout
 from odradek.sql.engines.columnar.table_snapshot import TableSnapshot
-from odradek.sql.engines.views.encoding import Change, consolidator, pack
+from odradek.sql.engines.views.encoding import END, Change, consolidator, pack
 from odradek.sql.language.types.sql_types import Row
 
 # The old and the new row of a key.
@@ -30,6 +32,8 @@ PAGE_ROWS: Final = 4_096
 _FEW_ROWS_MAX: Final = 32
 # The same for recognizing the rows of a merge.
 _FEW_STAMPS_MAX: Final = 256
+# `boundaries` samples this many keys for each part.
+_SAMPLES_PER_PART: Final = 64
 
 
 @final
@@ -43,6 +47,43 @@ class SnapshotDifference:
         self.added = added
         # If the snapshots have different layouts, this includes rows that are equal.
         self.count = sum(block.live_count for block in (*removed, *added))
+
+    @property
+    def size_bytes(self) -> int:
+        """An estimate, with all columns."""
+        return sum(block.size_bytes * block.live_count // block.row_count for block in (*self.removed, *self.added))
+
+    def in_columns(self, names: Sequence[str]) -> SnapshotDifference:
+        """Return the difference without the keys whose old and new rows are identical in these columns. This decodes no row."""
+        remaining = {block: block for block in self.removed}
+        added = []
+        for block in self.added:
+            numbers, is_changed = block.live_rows(), block.live_flags()
+            for other, positions, old_rows in matches(_keys_at(block, numbers), self.removed):
+                new_rows = numbers[positions]
+                old, new = _columns_at(self._before, other, old_rows, names), _columns_at(self._after, block, new_rows, names)
+                is_identical = identical_rows(old, new, len(new_rows))
+                is_changed[new_rows[is_identical]] = False
+                remaining[other] = remaining[other].without(old_rows[is_identical])
+            added.append(block.with_live(is_changed))
+        return self._with_blocks(remaining.values(), added)
+
+    def boundaries(self, part_count: int) -> list[bytes]:
+        """Return the ends of this many ascending ranges of stored keys, which have similar numbers of changes."""
+        stride = 1 + self.count // (part_count * _SAMPLES_PER_PART)
+        sample: list[bytes] = []
+        for block in (*self.removed, *self.added):
+            sample += map(block.keys().at, block.live_rows()[::stride].tolist())
+        sample.sort()
+        return [*(sample[len(sample) * number // part_count] for number in range(1, part_count)), END]
+
+    def between(self, start: bytes, end: bytes) -> SnapshotDifference:
+        """Return the difference in the stored keys from `start` until before `end`."""
+        return self._with_blocks(_between(self.removed, start, end), _between(self.added, start, end))
+
+    def _with_blocks(self, removed: Iterable[Block], added: Iterable[Block]) -> SnapshotDifference:
+        removed, added = ([block for block in blocks if block.live_count] for blocks in (removed, added))
+        return SnapshotDifference(self._before, self._after, removed, added)
 
     def changes(self, names: Sequence[str]) -> list[Change]:
         """Return the net changes of these columns, with the values that a scan has."""
@@ -81,6 +122,42 @@ class SnapshotDifference:
         old, new = _by_key(self._before, self.removed, names), _by_key(self._after, self.added, names)
         deleted: list[RowPair] = [(row, None) for key, row in old.items() if key not in new]
         return deleted + [(old.get(key), row) for key, row in new.items() if key not in old or pack(old[key]) != pack(row)]
+
+
+def _between(blocks: Sequence[Block], start: bytes, end: bytes) -> Iterator[Block]:
+    for block in blocks:
+        if start <= block.last and block.first < end:
+            keys, is_live = block.keys(), block.live_flags()
+            is_live[: keys.search(start)] = False
+            is_live[keys.search(end) :] = False
+            yield block.with_live(is_live)
+
+
+def _columns_at(layout: TableLayout, block: Block, numbers: Numbers, names: Sequence[str]) -> list[pa.Array]:
+    stored_names = [*(layout.stored_names[name] for name in names), *layout.extra_names]
+    return [column.take(arrow_of(numbers)) for column in layout.select(block.read(), stored_names).columns]
+
+
+def identical_rows(own: Sequence[pa.Array], others: Sequence[pa.Array], row_count: int) -> Numbers:
+    """Return a flag for each row. Unlike in a comparison, NULL equals NULL, NaN equals NaN, and the two zeros of a double differ."""
+    is_identical = np.ones(row_count, bool)
+    for left, right in zip(own, others, strict=True):
+        is_identical &= _are_identical(left, right)
+    return is_identical
+
+
+def _are_identical(left: pa.Array, right: pa.Array) -> Numbers:
+    is_identical: Numbers
+    if left.type != right.type:
+        is_identical = np.zeros(len(left), bool)
+    elif pa.types.is_nested(left.type):
+        is_identical = np.array([pack(own) == pack(other) for own, other in zip(left.to_pylist(), right.to_pylist(), strict=True)])
+    elif pa.types.is_float64(left.type):
+        is_null, is_other_null = flags_of(left.is_null()), flags_of(right.is_null())
+        is_identical = (is_null == is_other_null) & (is_null | (numbers_of(left) == numbers_of(right)))
+    else:
+        is_identical = flags_of(pc.coalesce(pc.equal(left, right), pc.and_(left.is_null(), right.is_null())))
+    return is_identical
 
 
 def _by_key(layout: TableLayout, blocks: Sequence[Block], names: Sequence[str]) -> dict[bytes, Row]:

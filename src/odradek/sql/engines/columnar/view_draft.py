@@ -7,16 +7,14 @@ from typing import Final, final
 
 import numpy as np
 import pyarrow as pa
-import pyarrow.compute as pc
 
 from odradek.sql.engines.adhoc.avro_cursor import Numbers
-from odradek.sql.engines.columnar.arrays import arrow_of, flags_of, numbers_of
+from odradek.sql.engines.columnar.arrays import arrow_of
 from odradek.sql.engines.columnar.block_rows import SortedKeys
 from odradek.sql.engines.columnar.blocks import Block, Store, latest_of_each_key, new_block, new_blocks
-from odradek.sql.engines.columnar.differences import matches
+from odradek.sql.engines.columnar.differences import identical_rows, matches
 from odradek.sql.engines.columnar.merging import FAN_IN, merged
 from odradek.sql.engines.columnar.view_layout import PACKED, ViewLayout
-from odradek.sql.engines.views.encoding import pack
 from odradek.sql.language.types.sql_types import Row
 
 # So few keys are searched one by one, without NumPy.
@@ -128,20 +126,4 @@ class ViewDraft:
         names = [PACKED, *(layout.stored_names[column.name] for column in layout.columns)]
         own = layout.select(block.read(), names).take(arrow_of(rows))
         others = layout.select(other.read(), names).take(arrow_of(other_rows))
-        is_equal = np.ones(len(rows), bool)
-        for left, right in zip(own.columns, others.columns, strict=True):
-            is_equal &= _are_identical(left, right)
-        return is_equal
-
-
-def _are_identical(left: pa.Array, right: pa.Array) -> Numbers:
-    """Unlike in a comparison, NULL equals NULL, NaN equals NaN, and the two zeros of a double differ."""
-    is_identical: Numbers
-    if pa.types.is_nested(left.type):
-        is_identical = np.array([pack(own) == pack(other) for own, other in zip(left.to_pylist(), right.to_pylist(), strict=True)])
-    elif pa.types.is_float64(left.type):
-        is_null, is_other_null = flags_of(left.is_null()), flags_of(right.is_null())
-        is_identical = (is_null == is_other_null) & (is_null | (numbers_of(left) == numbers_of(right)))
-    else:
-        is_identical = flags_of(pc.coalesce(pc.equal(left, right), pc.and_(left.is_null(), right.is_null())))
-    return is_identical
+        return identical_rows(own.columns, others.columns, len(rows))

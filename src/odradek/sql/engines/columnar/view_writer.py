@@ -8,7 +8,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import islice
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 import numpy as np
 import pyarrow as pa
@@ -17,8 +17,8 @@ from odradek.sql.engines.adhoc.sources import ColumnBatch
 from odradek.sql.engines.columnar import checkpoints
 from odradek.sql.engines.columnar.arrays import arrow_of, concatenated
 from odradek.sql.engines.columnar.block_files import FILE_BYTES_MIN, BlockFile, CopyDirectory, DamagedCopy
-from odradek.sql.engines.columnar.blocks import BLOCK_ROWS, Block, key_order, new_blocks
-from odradek.sql.engines.columnar.checkpoints import ViewState
+from odradek.sql.engines.columnar.blocks import BLOCK_ROWS, Block
+from odradek.sql.engines.columnar.checkpoints import ViewImage
 from odradek.sql.engines.columnar.differences import block_difference
 from odradek.sql.engines.columnar.index_upkeep import IndexBuilder, IndexUpkeep
 from odradek.sql.engines.columnar.table_index import TableIndex, indexed_rows
@@ -36,6 +36,14 @@ from odradek.sql.language.types.sql_types import Row
 log = logging.getLogger("odradek.sql")
 
 _WRITTEN_ROWS_MAX: Final = 16_384
+
+
+class Loaded(NamedTuple):
+    """What was saved with the rows. Its files have yet to be verified."""
+
+    note: bytes
+    others: Mapping[str, Sequence[Block]]
+    attachment: BlockFile | None
 
 
 @final
@@ -57,12 +65,15 @@ class ViewWriter:
 
     def apply(self, changes: list[Change], now_ms: int) -> TableSnapshot:
         """Raises ResultMismatch, after which the caller has to `replace` the rows."""
-        if not changes:
-            return self.commit_indexes()
-        if self.hidden_count:
-            raise ResultMismatch(self._layout.source.name)
+        return self.apply_parts([changes], now_ms)
+
+    def apply_parts(self, parts: Iterable[list[Change]], now_ms: int) -> TableSnapshot:
+        """Like `apply`, with one part in memory at a time. No snapshot has only some of the parts."""
         draft = self._draft(self.snapshot.blocks)
-        ResultWriter(self._layout, self._step, draft, now_ms).apply(changes)
+        for changes in filter(None, parts):
+            if self.hidden_count:
+                raise ResultMismatch(self._layout.source.name)
+            ResultWriter(self._layout, self._step, draft, now_ms).apply(changes)
         return self._commit(draft)
 
     def replace(self, batches: Iterable[ColumnBatch | list[Change]], now_ms: int) -> TableSnapshot:
@@ -142,21 +153,12 @@ class ViewWriter:
         progress = Progress(offsets={}, record_ends={}, tags={"": 0, "row": row_count})
         return self._upkeep.attach(TableSnapshot(self._layout, blocks, progress, indexes, self._upkeep if is_checked else None))
 
-    def save(self, note: bytes) -> None:
-        """Write a checkpoint, which `load` returns with this note. `snapshot` becomes an equal one."""
-        snapshot = self.snapshot
-        blocks = [block for block in snapshot.blocks if isinstance(block.content, BlockFile)]
-        # Each file costs a page of the disk and a flush.
-        in_memory = [self._draft([]).live_rows(block) for block in snapshot.blocks if block not in blocks]
-        if in_memory:
-            rows = concatenated(in_memory)
-            blocks += new_blocks(rows, key_order(rows), 0, self._store)
-        state = ViewState(types=_types_of(self._layout), next_serial=self._next_serial, hidden_count=self.hidden_count, note=note)
-        combined = TableSnapshot(self._layout, blocks, snapshot.progress, snapshot.indexes, self._upkeep)
-        self.snapshot = self._upkeep.attach(checkpoints.save_view(self._directory, combined, state))
+    def image(self) -> ViewImage:
+        """For `checkpoints.save_view`, which any thread may then call."""
+        return ViewImage(self.snapshot, _types_of(self._layout), self._next_serial, self.hidden_count)
 
-    def load(self) -> bytes | None:
-        """Call this once, before any write. Return the note of the checkpoint, or None if the view starts empty."""
+    def load(self) -> Loaded | None:
+        """Call this once, before any write. Return None if the view starts empty."""
         try:
             state = checkpoints.load_view(self._directory)
             if state is None:
@@ -165,7 +167,7 @@ class ViewWriter:
                 loaded = self._attached(state.blocks, checkpoints.indexes_of(state, self._upkeep))
                 loaded.verify(ALL_KEYS, lambda: None)
                 self.snapshot, self._next_serial, self.hidden_count = loaded, state.next_serial, state.hidden_count
-                return state.note
+                return Loaded(state.note, {name: rows.blocks for name, rows in state.others.items()}, state.attachment)
         except DamagedCopy as error:
             log.warning("the copy of a table is rebuilt", extra={"table": self._layout.source.name, "reason": error.message})
         self.discard()

@@ -87,7 +87,7 @@ class _Builder:
             source = self._table(producer, _needed(stages, columns))
         else:
             source = self._step(producer)
-            source.load()
+            source.start()
         sorted_text = sorted_text_of(step)
         if stages or sorted_text or list(source.columns) != list(columns):
             source = Stages(source, stages, columns, sorted_text, step.id)
@@ -95,7 +95,7 @@ class _Builder:
         is_constant = not isinstance(source, StoredRows) and not any(isinstance(node, Table | Clock) for node in source.walk())
         if is_constant or source.height > _HEIGHT_MAX:
             source = StoredRows(self._work, self._bulk, source, step.id)
-            source.load()
+            source.start()
         return source
 
     def _table(self, step: TableStep, needed: Set[Variable]) -> Node:

@@ -33,11 +33,8 @@ class Relation(Protocol):
         """Whether `find` needs no scan."""
 
 
-class InputChange(Protocol):
-    """One input at the commit that a view has reached, and at the next one."""
-
-    @property
-    def before(self) -> Relation: ...
+class PartialChange(Protocol):
+    """A change of one input, and all rows after it. Those need not be the rows of a commit."""
 
     @property
     def after(self) -> Relation: ...
@@ -50,10 +47,30 @@ class InputChange(Protocol):
         """Return the net changes of these columns. Views share the list, and must not modify it."""
 
 
+class InputChange(PartialChange, Protocol):
+    """Leads one input from the commit that a view has reached to the next one."""
+
+    @property
+    def changed_bytes(self) -> int:
+        """An estimate of the stored size of the removed and added rows."""
+
+    def parts(self, count: int) -> Iterator[PartialChange]:
+        """Yield this many changes of similar size, which together lead to `after`. Each changes whole rows, so keys stay unique."""
+
+
 class Changed(NamedTuple):
     """The changes of a result. A row has the columns of the input of the plan's `ResultStep`."""
 
     changes: list[Change]
+
+
+class ChangedInParts(NamedTuple):
+    """Like `Changed`, for a large change. Only the sum of all parts is a result. Read them to the end before the next call.
+
+    Reading raises OverBudget if a recomputation is cheaper after all. The caller then drops the earlier parts, and calls `recompute`.
+    """
+
+    parts: Iterator[list[Change]]
 
 
 class Recomputed(NamedTuple):

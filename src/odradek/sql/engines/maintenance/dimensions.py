@@ -24,15 +24,20 @@ def split_aggregate(source: Node, step: AggregateStep) -> Node | None:
     join, stages = (source.source, source.stages) if isinstance(source, Stages) else (source, ())
     if not isinstance(join, InnerJoin) or any(map(step.stores_values, step.calls)) or source.work.lessons.has_failing_facts:
         return None
-    best = None
+    work = source.work
+    dimensions = _chosen_dimensions(join, stages, step) if work.saved_dimensions is None else next(work.saved_dimensions, [])
+    work.dimensions.append(dimensions)
+    return _Split(join, stages, step, set(dimensions)).build() if dimensions else None
+
+
+def _chosen_dimensions(join: InnerJoin, stages: Sequence[Stage], step: AggregateStep) -> list[int]:
     dimensions: set[int] = set()
     sizes = [node.input_rows() for node in join.inputs]
     # A dimension can be reachable only through another one, so each is tried again after the larger ones.
     for number in sorted(range(len(sizes)), key=sizes.__getitem__)[:-1] * 2:
-        if number not in dimensions and (split := _Split(join, stages, step, dimensions | {number})).is_useful():
-            best = split
+        if number not in dimensions and _Split(join, stages, step, dimensions | {number}).is_useful():
             dimensions.add(number)
-    return None if best is None else best.build()
+    return sorted(dimensions)
 
 
 @final
@@ -95,7 +100,7 @@ class _Split:
         rows = Input((), columns, len(self._keys), is_local=False, is_append_only=False)
         partial = PartialGroups(early, AggregateStep([rows], [*self._keys, *slots], step.calls, is_total=False, retention=None))
         partial.step_id = step.id
-        partial.load()
+        partial.start()
         inputs = [partial, *self._dimensions]
         joined = InnerJoin(inputs, self._outer, list(dict.fromkeys(column for node in inputs for column in node.columns)), step_id)
         late = Stages(joined, self._late, [*step.inputs[0].keys, *slots], (), step.id)

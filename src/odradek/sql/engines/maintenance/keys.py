@@ -7,10 +7,10 @@ from functools import partial
 from typing import Any, TypeAlias
 
 from odradek.sql.engines.adhoc.run import picker
-from odradek.sql.engines.views.encoding import Change, normalized, pack
+from odradek.sql.engines.views.encoding import Change, normalized, pack, row_decoder
 from odradek.sql.engines.views.relations import Variable
 from odradek.sql.language.binder.comparable import is_container
-from odradek.sql.language.types.sql_types import DOUBLE, DecimalType, Row, SqlType
+from odradek.sql.language.types.sql_types import BYTES, DOUBLE, DecimalType, Row, SqlType
 
 # The positions of some columns in a row.
 Positions: TypeAlias = tuple[int, ...]
@@ -32,6 +32,18 @@ def key_function(columns: Sequence[Variable], by: Positions) -> KeyOf:
         return tuple(values)
 
     return key_of
+
+
+def key_decoder(columns: Sequence[Variable], by: Positions) -> Callable[[bytes], Row]:
+    """Return the function that reverses `pack` for the results of `key_function`."""
+    types = [BYTES if is_container(columns[index].type) else columns[index].type for index in by]
+    decode = row_decoder(types)
+
+    def decode_key(data: bytes) -> Row:
+        pairs = zip(types, decode(data), strict=True)
+        return tuple([normalized(sql_type, value) if sql_type == DOUBLE else value for sql_type, value in pairs])
+
+    return decode_key
 
 
 def _normalizer(sql_type: SqlType) -> Callable[[Any], Any]:

@@ -13,9 +13,13 @@ class Limits:
     group_rows_max: int = 64
     # Otherwise it stores each group that has more rows than this.
     hot_rows_min: int = 256
-    # A change may handle as many rows as a recomputation would cost, within these limits. The upper one bounds its memory.
+    # A change may handle this many rows more than a recomputation would cost.
     change_rows_min: int = 40_000
-    change_rows_max: int = 500_000
+    # The inputs' changes are applied in parts of about this size.
+    part_rows: int = 8_192
+    part_bytes: int = 8 << 20
+    # One part may handle this many rows in all nodes together, which bounds its memory.
+    change_rows_max: int = 200_000
     # DuckDB computes a part of a view only if its tables have this many rows.
     duckdb_rows_min: int = 2_000
     # Facts are aggregated before their join with a dimension if that merges this many rows into one.

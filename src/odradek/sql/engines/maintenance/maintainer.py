@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from math import ceil
 from pathlib import Path
 from typing import Final, final
 
@@ -11,11 +13,12 @@ from odradek.base.clock_steps import CLOCK_DIFFERENCE_MS_MAX
 from odradek.sql.engines.adhoc.sources import ColumnBatch
 from odradek.sql.engines.maintenance.building import build_tree
 from odradek.sql.engines.maintenance.bulk.evaluation import Evaluation
-from odradek.sql.engines.maintenance.contract import Changed, InputChange, Recomputed, Relation
+from odradek.sql.engines.maintenance.contract import Changed, ChangedInParts, InputChange, PartialChange, Recomputed, Relation
 from odradek.sql.engines.maintenance.limits import Limits
 from odradek.sql.engines.maintenance.nodes.base import Node
 from odradek.sql.engines.maintenance.nodes.row_wise import Stages, StoredRows, Union
-from odradek.sql.engines.maintenance.scratch import Scratch
+from odradek.sql.engines.maintenance.saved_state import MaintainerState, StateMismatch
+from odradek.sql.engines.maintenance.scratch import Scratch, ScratchImage
 from odradek.sql.engines.maintenance.work import Lessons, OverBudget, Work
 from odradek.sql.engines.streaming.processing_log import ProcessingFailure
 from odradek.sql.engines.views.encoding import Change
@@ -42,7 +45,7 @@ def can_maintain(plan: ViewPlan) -> bool:
 class Maintainer:
     """The maps are by `ReadStep.source.name`. The methods block, and one thread at a time calls them.
 
-    After an exception, only `recompute` and `close` may be called.
+    After an exception, only `recompute`, `restore` and `close` may be called.
 
     `functions` must have the view's settings and the plan's revision. Temporary files go to `directory`. The DuckDB jobs of one `user`
     share a database. Long work offers pauses to `pacer`, which can cancel it by raising an exception.
@@ -91,9 +94,7 @@ class Maintainer:
 
     def recompute(self, inputs: Mapping[str, Relation], now_ms: int) -> Recomputed:
         """Forget all state, and compute the result."""
-        self.close()
-        scratch = Scratch(self._directory, self._limits.state_memory_bytes)
-        work = self._work = Work(self._functions, self._limits, scratch, self._pacer, self._log, self._lessons)
+        work = self._new_work()
         work.relations, work.now_ms = {name: inputs[name] for name in self._plan.sources}, now_ms
         self._recomputed_sizes = {name: relation.row_count for name, relation in work.relations.items()}
         evaluation = Evaluation(work, self._directory, self._user)
@@ -102,6 +103,48 @@ class Maintainer:
             return self.recompute(inputs, now_ms)
         self._nodes = list(root.walk())
         return Recomputed(self._counted(evaluation.result(root), work))
+
+    def _new_work(self) -> Work:
+        self.close()
+        scratch = Scratch(self._directory, self._limits.state_memory_bytes)
+        self._work = Work(self._functions, self._limits, scratch, self._pacer, self._log, self._lessons)
+        return self._work
+
+    def save(self) -> tuple[MaintainerState, ScratchImage]:
+        """Return the state of the latest result. See `Scratch.save`."""
+        work = self._work
+        assert work is not None, "it has a result"
+        nodes = [node.save() for node in self._nodes]
+        scratch, image = work.scratch.save()
+        state = MaintainerState(
+            now_ms=work.now_ms,
+            budget_rows=self._budget_rows,
+            recomputed_sizes=self._recomputed_sizes,
+            step_counts=dict(self._step_counts),
+            stored_steps=sorted(self._lessons.stored_steps),
+            has_failing_facts=self._lessons.has_failing_facts,
+            dimensions=work.dimensions,
+            nodes=nodes,
+            scratch=scratch,
+        )
+        return state, image
+
+    def restore(self, state: MaintainerState, file: Path) -> None:
+        """Continue where `save` was called, with the chunks of its image in `file`. Raises StateMismatch, StoreError and OSError."""
+        self._lessons = Lessons(set(state.stored_steps), state.has_failing_facts)
+        work = self._new_work()
+        work.scratch.restore(state.scratch, file)
+        work.now_ms, work.saved_dimensions = state.now_ms, iter(state.dimensions)
+        nodes = list(build_tree(self._plan, work, Evaluation(work, self._directory, self._user)).walk())
+        work.saved_dimensions = None
+        if len(nodes) != len(state.nodes):
+            raise StateMismatch(f"it has {len(state.nodes)} nodes instead of {len(nodes)}")
+        for node, node_state in zip(nodes, state.nodes, strict=True):
+            node.restore(node_state)
+        self._nodes = nodes
+        self._budget_rows = state.budget_rows
+        self._recomputed_sizes = state.recomputed_sizes
+        self._step_counts = Counter(state.step_counts)
 
     def _counted(self, batches: Iterator[ColumnBatch | list[Change]], work: Work) -> Iterator[ColumnBatch | list[Change]]:
         """Yield the result, and then derive the budget of a change from what it has cost."""
@@ -112,26 +155,50 @@ class Maintainer:
         assert all(node.is_counted for node in self._nodes)
         self._step_counts[self._plan.steps[-1].id] += result_rows
         cost = work.rows_spent + sum(self._recomputed_sizes.values()) // _INPUT_ROWS_PER_ROW + result_rows // _RESULT_ROWS_PER_ROW
-        self._budget_rows = min(self._limits.change_rows_min + cost, self._limits.change_rows_max)
+        self._budget_rows = self._limits.change_rows_min + cost
         work.relations = {}
 
-    def advance(self, inputs: Mapping[str, InputChange], now_ms: int) -> Changed | Recomputed:
+    def advance(self, inputs: Mapping[str, InputChange], now_ms: int) -> Changed | ChangedInParts | Recomputed:
         """Apply the changes, or recompute the result if that is cheaper."""
         relations = {name: inputs[name].after for name in self._plan.sources}
         work = self._work
         if work is None or self._has_outgrown(relations) or self._is_ahead_of(now_ms):
             return self.recompute(relations, now_ms)
-        work.relations, work.changes, work.now_ms = relations, inputs, max(now_ms, work.now_ms)
-        try:
-            with work.budget(self._budget_rows):
-                for node in self._nodes:
-                    node.advance()
-        except OverBudget:
-            pass
-        else:
-            if not self._has_failing_facts(work):
+        work.now_ms = max(now_ms, work.now_ms)
+        changed_count = sum(change.changed_count for change in inputs.values())
+        changed_bytes = sum(change.changed_bytes for change in inputs.values())
+        part_count = min(ceil(max(changed_count / self._limits.part_rows, changed_bytes / self._limits.part_bytes)), changed_count)
+        if part_count <= 1:
+            with suppress(OverBudget):
+                self._advance_nodes(work, inputs, self._budget_rows)
                 return Changed(self._take_changes(work))
+        elif changed_count <= self._budget_rows:
+            return ChangedInParts(self._advance_in_parts(work, inputs, part_count))
         return self.recompute(relations, work.now_ms)
+
+    def _advance_in_parts(self, work: Work, inputs: Mapping[str, InputChange], part_count: int) -> Iterator[list[Change]]:
+        parts = {name: change.parts(part_count) for name, change in inputs.items()}
+        spent_rows = 0
+        for number in range(1, part_count + 1):
+            part = {name: next(remaining) for name, remaining in parts.items()}
+            spent_rows += self._advance_nodes(work, part, self._budget_rows - spent_rows)
+            expected_rows = spent_rows / number * (part_count - number)
+            if expected_rows > self._budget_rows:
+                raise OverBudget
+            yield self._take_changes(work)
+
+    def _advance_nodes(self, work: Work, changes: Mapping[str, PartialChange], budget_rows: int) -> int:
+        """Return the rows that count against the budget. Raises OverBudget."""
+        work.relations = {name: changes[name].after for name in self._plan.sources}
+        work.changes = changes
+        budget_rows = min(budget_rows, self._limits.change_rows_max)
+        with work.budget(budget_rows):
+            for node in self._nodes:
+                node.advance()
+            spent_rows = budget_rows - work.rows_left
+        if self._has_failing_facts(work):
+            raise OverBudget
+        return spent_rows
 
     def _has_failing_facts(self, work: Work) -> bool:
         """A split aggregate also evaluates the facts that no dimension matches. Their failures must not count, so it stays whole then."""
@@ -183,5 +250,9 @@ class Maintainer:
     def close(self) -> None:
         if self._work is not None:
             self._work.scratch.close()
+            self._work.relations, self._work.changes = {}, {}
+        # The nodes are in reference cycles, so their changes would stay in memory until a full collection.
+        for node in self._nodes:
+            node.forget_changes()
         self._work = None
         self._nodes = []

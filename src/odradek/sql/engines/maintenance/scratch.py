@@ -1,16 +1,22 @@
-"""The state of one view. It is in memory while it is small, and then in a temporary SQLite file. Nothing survives a restart."""
+"""The state of one view. It is in memory while it is small, and then in a temporary SQLite file. A restart needs a `ScratchImage`."""
 
 from __future__ import annotations
 
 import shutil
 import tempfile
-from collections.abc import Iterable, Sequence
+import threading
+from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
+from io import BytesIO
 from pathlib import Path
-from typing import Final, final
+from typing import IO, Final, final
 
+import msgspec
+
+from odradek.sql.engines.maintenance.saved_state import ScratchState
 from odradek.sql.engines.views.encoding import END, pack
 from odradek.sql.engines.views.state import Section
-from odradek.streams.backends.sqlite import SqliteDatabase
+from odradek.streams.backends.sqlite import FILE_NAME, SqliteDatabase
 from odradek.streams.stores.backend import Backend, MemoryBackend
 
 _STORE: Final = "scratch"
@@ -18,6 +24,24 @@ _STORE: Final = "scratch"
 _ENTRY_BYTES: Final = 150
 # A commit lets SQLite reuse its write-ahead log.
 _BYTES_PER_COMMIT: Final = 64 << 20
+_CHUNK_BYTES: Final = 1 << 20
+_MEMORY_ENTRIES: Final = msgspec.msgpack.Decoder(dict[str, list[tuple[bytes, bytes]]])
+
+
+@final
+class ScratchImage:
+    """The entries of a store at one time. Any thread may read them while the store changes, and must call `close` afterwards."""
+
+    def __init__(self, file: IO[bytes]) -> None:
+        self._file = file
+        self.closed = threading.Event()
+
+    def chunks(self) -> Iterator[bytes]:
+        return iter(partial(self._file.read, _CHUNK_BYTES), b"")
+
+    def close(self) -> None:
+        self._file.close()
+        self.closed.set()
 
 
 @final
@@ -26,24 +50,32 @@ class Scratch:
         self._directory = directory
         self._memory_bytes_max = memory_bytes_max
         self._sections: dict[Section, _Entries] = {}
+        self._named: dict[str, Section] = {}
         self._section_count = 0
         self._memory_bytes = 0
         self._uncommitted_bytes = 0
         self._folder: Path | None = None
         self._database: SqliteDatabase | None = None
+        self._image: ScratchImage | None = None
 
     @property
     def is_on_disk(self) -> bool:
         return self._database is not None
 
-    def section(self) -> Section:
-        self._section_count += 1
+    def section(self, name: str) -> Section:
+        """It is empty, unless it was restored. One tree gives its sections the same names in every process."""
+        if name not in self._named:
+            self._section_count += 1
+            self._add_section(name, pack(self._section_count))
+        return self._named[name]
+
+    def _add_section(self, name: str, prefix: bytes) -> None:
         entries = _Entries(self, _Memory() if self._database is None else self._database.backend(_STORE))
-        section = Section(pack(self._section_count), entries)
+        section = self._named[name] = Section(prefix, entries)
         self._sections[section] = entries
-        return section
 
     def drop(self, section: Section) -> None:
+        self._named = {name: other for name, other in self._named.items() if other is not section}
         backend = self._sections.pop(section).backend
         if isinstance(backend, _Memory):
             self._memory_bytes -= backend.size_bytes
@@ -57,26 +89,69 @@ class Scratch:
                 self._move_to_disk()
             return
         self._uncommitted_bytes += written_bytes
-        if self._uncommitted_bytes > _BYTES_PER_COMMIT:
+        # Only a commit changes the database's main file, from which an image is read.
+        if self._uncommitted_bytes > _BYTES_PER_COMMIT and (self._image is None or self._image.closed.is_set()):
             self._uncommitted_bytes = 0
             self._database.commit(b"")
 
-    def _move_to_disk(self) -> None:
+    def _open_database(self, saved_file: Path | None = None) -> SqliteDatabase:
         self._directory.mkdir(parents=True, exist_ok=True)
         self._folder = Path(tempfile.mkdtemp(prefix="state-", dir=self._directory))
+        if saved_file is not None:
+            shutil.copyfile(saved_file, self._folder / FILE_NAME)
         self._database = SqliteDatabase(self._folder, [_STORE])
-        stored = self._database.backend(_STORE)
+        _between_transactions(self._database, "PRAGMA synchronous=OFF")
+        return self._database
+
+    def _move_to_disk(self) -> None:
+        stored = self._open_database().backend(_STORE)
         for entries in self._sections.values():
             assert isinstance(entries.backend, _Memory)
             stored.write(entries.backend.items())
             entries.backend = stored
 
+    def save(self) -> tuple[ScratchState, ScratchImage]:
+        """The previous image must be closed. Raises StoreError and OSError."""
+        assert self._image is None or self._image.closed.is_set(), "a commit would change that image"
+        for section in self._sections:
+            section.synced()
+        if self._database is None:
+            backends = {name: self._sections[section].backend for name, section in self._named.items()}
+            entries = {name: backend.items() for name, backend in backends.items() if isinstance(backend, _Memory)}
+            self._image = ScratchImage(BytesIO(msgspec.msgpack.encode(entries)))
+        else:
+            _between_transactions(self._database, "PRAGMA wal_checkpoint(TRUNCATE)")
+            self._uncommitted_bytes = 0
+            self._image = ScratchImage((self._database.directory / FILE_NAME).open("rb"))
+        prefixes = {name: section.prefix for name, section in self._named.items()}
+        return ScratchState(is_database=self.is_on_disk, section_count=self._section_count, prefixes=prefixes), self._image
+
+    def restore(self, state: ScratchState, file: Path) -> None:
+        """Call this first. `file` has the chunks of an image, and stays unchanged. Raises StoreError and OSError."""
+        if state.is_database:
+            self._open_database(file)
+        self._section_count = state.section_count
+        for name, prefix in state.prefixes.items():
+            self._add_section(name, prefix)
+        if not state.is_database:
+            for name, entries in _MEMORY_ENTRIES.decode(file.read_bytes()).items():
+                self._named[name].synced().write(entries)
+
     def close(self) -> None:
+        # The nodes are in reference cycles, which would keep their entries in memory until a full collection.
+        for entries in self._sections.values():
+            entries.backend = _Memory()
         self._sections.clear()
+        self._named.clear()
         if self._database is not None:
             self._database.close()
         if self._folder is not None:
             shutil.rmtree(self._folder, ignore_errors=True)
+
+
+def _between_transactions(database: SqliteDatabase, pragma: str) -> None:
+    for statement in ("COMMIT", pragma, "BEGIN"):
+        database.query(statement)
 
 
 @final

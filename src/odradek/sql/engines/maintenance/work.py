@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Final, final
 
-from odradek.sql.engines.maintenance.contract import InputChange, Relation
+from odradek.sql.engines.maintenance.contract import PartialChange, Relation
 from odradek.sql.engines.maintenance.limits import Limits
 from odradek.sql.engines.maintenance.scratch import Scratch
 from odradek.sql.engines.streaming.processing_log import ProcessingFailure
@@ -70,7 +70,7 @@ class Work:
         self.matches_nan = semantics_of(functions).orders_nan
         # The version that lookups and scans read, and the changes that have led to it.
         self.relations: Mapping[str, Relation] = {}
-        self.changes: Mapping[str, InputChange] = {}
+        self.changes: Mapping[str, PartialChange] = {}
         self.now_ms = 0
         self.rows_left = _UNLIMITED
         # The rows that Python has handled, in changes and in scans.
@@ -80,6 +80,11 @@ class Work:
         self.job_count = 0
         # The stages of split aggregates, which do not see the same rows as the plan's stages.
         self.early_problems: list[NodeProblems] = []
+        self.node_count = 0
+        # See `MaintainerState.dimensions`.
+        self.dimensions: list[list[int]] = []
+        # Set while a tree is built for a saved state. It then repeats that tree's choices, and loads nothing.
+        self.saved_dimensions: Iterator[list[int]] | None = None
 
     def spend(self, rows: int) -> None:
         """Raises OverBudget."""

@@ -17,8 +17,11 @@ from typing import Final, TypeAlias, final
 
 from odradek.base.backoff import Backoff, RestartDelays
 from odradek.base.clock_steps import CLOCK_DIFFERENCE_MS_MAX
+from odradek.base.errors import OdradekError
 from odradek.changes.readability import STALENESS_WARNING_MS
+from odradek.client import TopicPartition
 from odradek.client.admin.admin_client import wall_clock_ms
+from odradek.client.history.core.position import LogPosition
 from odradek.sql.engines.columnar.block_files import DamagedCopy
 from odradek.sql.engines.columnar.table_layout import ALL_KEYS
 from odradek.sql.engines.columnar.table_snapshot import TableSnapshot
@@ -32,11 +35,12 @@ from odradek.sql.runtime.circuits.resting import Resting
 from odradek.sql.runtime.circuits.schedule import TURN_S, Frame, Job, Schedule
 from odradek.sql.runtime.circuits.threads import Threads
 from odradek.sql.runtime.circuits.topic_rows import load_topic
+from odradek.sql.runtime.circuits.view_checkpoint import History, Reopened
 from odradek.sql.runtime.circuits.view_work import Computed
 from odradek.sql.runtime.databases.source_catalogs import SourceCatalog
 from odradek.sql.runtime.followed.read_positions import START, ReadPosition
 from odradek.sql.runtime.followed.source_follower import Found, NoVersion, Wanted
-from odradek.sql.runtime.followed.versions import TableState, Version
+from odradek.sql.runtime.followed.versions import PIN_MS_MAX, TableState, Version
 from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.settings import RETRY_INITIAL_MS, RETRY_MAX_MS
 
@@ -60,8 +64,8 @@ _LOGGED_MS: Final = 5_000
 # A view without rows loads them from its topic if it cannot compute any for this long.
 _LOAD_DELAY_S: Final = 2.0
 
-# The result of a frame, the rows after an upkeep, or None for a topic without any.
-_Outcome: TypeAlias = Computed | TableSnapshot | None
+# The result of a frame, a checkpoint, the rows after an upkeep, or None for a checkpoint or a topic without any.
+_Outcome: TypeAlias = Computed | Reopened | TableSnapshot | None
 
 
 @final
@@ -282,8 +286,24 @@ class Circuit:
             self._timer.cancel()
         now_s = self._loop.time()
         self._note_coverage()
+        self._open_next_view(now_s)
         due_s = self._schedule.turn_end_s(now_s) or self._advance(now_s)
         self._timer = None if due_s is None else self._loop.call_at(due_s + 0.001, self.wake)
+
+    def _open_next_view(self, now_s: float) -> None:
+        """The views read their checkpoints one after another. They do not wait for the schedule, whose jobs can be long."""
+        closed = [view for view in self.views if not (view.is_open or view.is_remote or view.is_backing_off)]
+        if closed and all(view.job is None for view in closed):
+            self._start(Job(closed[0], None, {}, now_s, is_foreground=False))
+
+    def _has_histories(self, histories: Sequence[History]) -> bool:
+        """Whether the topics still have these records. This runs in a job's thread."""
+        try:
+            positions = {TopicPartition(topic, number): LogPosition.parse(offset, text) for topic, number, offset, text in histories}
+            results = self._services.blocking(self.follower.topics.check(positions)) if positions else {}
+        except (OdradekError, TimeoutError):
+            return False
+        return all(isinstance(results.get(partition), LogPosition) for partition in positions)
 
     def _advance(self, now_s: float) -> float | None:
         """Return when to call this again, unless an event does."""
@@ -360,7 +380,9 @@ class Circuit:
         assert isinstance(view, CircuitView), "the circuit has no other members"
         view.check_owner()
         work: Callable[[], _Outcome]
-        if job.frame is None and view.state is None:
+        if not view.is_open:
+            work = partial(view.work.open, view.sink, self._has_histories)
+        elif job.frame is None and view.state is None:
             work = partial(load_topic, self._services, view)
         elif job.frame is None:
             work = partial(view.work.tidy, view.sink)
@@ -378,7 +400,11 @@ class Circuit:
         view.job, error = None, future.exception()
         view.busy_s += self._loop.time() - job.started_s
         if view not in self.views:
-            view.on_job_end()
+            # The checkpoint at a stop needs the result that the state belongs to.
+            if error is None and not view.is_damaged:
+                self._accept(view, job, future.result())
+            if not view.is_busy:
+                view.on_job_end()
             return
         if isinstance(error, Exception):
             self._note_failure(view, job, error)
@@ -388,14 +414,17 @@ class Circuit:
 
     def _accept(self, view: CircuitView, job: Job, result: _Outcome) -> None:
         view.needs_rows = False
-        if isinstance(result, Computed):
+        if not view.is_open:
+            view.is_open = True
+            view.reopened = result if isinstance(result, Reopened) else None
+        elif isinstance(result, Computed):
             assert job.frame is not None, "it has advanced"
             # The first computation says little about the cost of a change, and so does the first one after a rest.
             view.duration_s = 0.0 if view.inputs is None or view.is_returning else self._loop.time() - job.started_s
             view.is_slow = view.duration_s > TURN_S
             view.accept(result, job.frame, job.inputs)
             self._delays.pop(view, None)
-        elif result is not None:
+        elif isinstance(result, TableSnapshot):
             view.set_rows(result, () if view.state is None else view.state.findings)
         else:
             view.has_empty_topic = True
@@ -474,10 +503,15 @@ class Circuit:
         for view, since_s in self._waiting_since_s.items():
             is_computing = any(member.job is not None or member.is_slow for member in (view, *view.ancestors))
             cannot_advance = view.lasting_obstacle() is not None or (not is_computing and now_s - since_s > _LOAD_DELAY_S)
-            if view.state is None and view.is_live and cannot_advance and not (view.is_remote or view.has_empty_topic):
+            # Loading the topic would discard the saved state, which needs only the tables to continue.
+            awaits_tables = view.work.is_resumable and (view.lasting_obstacle() is None or now_s - since_s <= _LOAD_DELAY_S)
+            may_load = view.is_open and view.is_live and not (awaits_tables or view.has_empty_topic)
+            if view.state is None and may_load and cannot_advance:
                 view.needs_rows = not self._has_inputs(view) or view.is_stopped
             if cannot_advance and view.job is None and 1_000 * (now_s - since_s) > RELEASE_MS:
                 view.release()
+            if view.work.is_resumable and view.job is None and 1_000 * (now_s - since_s) > PIN_MS_MAX:
+                view.work.forget_saved_state()
             if view.state is not None and 1_000 * (now_s - since_s) > _LOGGED_MS and view not in self._logged:
                 self._logged.add(view)
                 log.warning("a materialized view is detached from its circuit", extra={"view": view.name, "reason": view.obstacle()})
@@ -507,6 +541,7 @@ class _DamagedInput(Exception):
 
 def _run_job(view: CircuitView, job: Job, work: Callable[[], _Outcome], *, discards: bool) -> _Outcome:
     """This runs in the job's thread."""
+    view.work.captured.wait()
     if discards:
         view.work.discard()
     try:

@@ -18,6 +18,7 @@ from odradek.sql.faults import Finding
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.functions.registry import Functions
 from odradek.sql.runtime.circuits.schedule import Frame, Member
+from odradek.sql.runtime.circuits.view_checkpoint import History, Reopened, SavedResult
 from odradek.sql.runtime.circuits.view_work import Computed, ViewWork, WorkSettings, used_columns
 from odradek.sql.runtime.databases.source_catalogs import SourceCatalog
 from odradek.sql.runtime.ddl.view_migrations import is_outdated
@@ -78,6 +79,13 @@ class CircuitView(Member):
         self.was_published = self.has_empty_topic = False
         # Whether its next job has to discard the stored rows first.
         self.is_damaged = False
+        # Whether it has read its checkpoint, and what that had, until its output takes it.
+        self.is_open = False
+        self.reopened: Reopened | None = None
+        self.is_saving = False
+        # It grows whenever its checkpoint becomes outdated.
+        self.revision = 0
+        # It is called after the removal of the view, once the view is no longer busy.
         self.on_job_end: Callable[[], None] = lambda: None
         self.problem_counts: Counter[str] = Counter()
         self.table_findings: Sequence[Finding] = ()
@@ -129,6 +137,10 @@ class CircuitView(Member):
     @property
     def name(self) -> str:
         return self.sink.name
+
+    @property
+    def is_busy(self) -> bool:
+        return self.job is not None or self.is_saving
 
     @property
     def is_live(self) -> bool:
@@ -226,7 +238,7 @@ class CircuitView(Member):
             if reason := view._table_obstacle(Condition.SETTLING, "a table that it reads is being loaded or repaired"):
                 return reason
         if self.inputs is None:
-            return "it is being computed"
+            return "it is catching up after a restart" if self.work.is_resumable else "it is being computed"
         if self.has_rested:
             return "it is catching up on this server, where it has not been read lately"
         return "it is slower than its source"
@@ -239,6 +251,8 @@ class CircuitView(Member):
         return reason if condition in conditions else None
 
     def inputs_in(self, frame: Frame) -> Mapping[str, TableState] | None:
+        if not self.is_open:
+            return None
         inputs = {}
         for name, view in self._views.items():
             if view not in frame.results:
@@ -255,7 +269,10 @@ class CircuitView(Member):
 
     def is_due(self, now_ms: int) -> bool:
         maintainer = self.work.maintainer
-        return self._uses_clock and maintainer is not None and maintainer.is_due(now_ms)
+        if not self._uses_clock or maintainer is None:
+            return False
+        # While another thread captures the state, only a job may read it.
+        return not self.work.captured.is_set() or maintainer.is_due(now_ms)
 
     @property
     def needs_upkeep(self) -> bool:
@@ -273,7 +290,29 @@ class CircuitView(Member):
             self.changed_ms = frame.now_ms
         self.set_rows(computed.snapshot, tuple(dict.fromkeys([*inherited, *own])))
         self.inputs, self.failure, self.needs_rows = inputs, None, False
+        self.revision += 1
         self.enter(frame)
+
+    def show_saved_rows(self, rows: TableSnapshot, saved: SavedResult) -> None:
+        """Until it has a result. The rows must include all that its topic has."""
+        self.problem_counts, self.table_findings = Counter(saved.problem_counts), saved.table_findings
+        self.read_position, self.checked_ms = saved.read_position or self.read_position, saved.checked_ms
+        self.complete_ms = max(filter(None, (saved.complete_ms, self.complete_ms)), default=None)
+        self.released_offsets = saved.progress.input_offsets
+        self.set_rows(rows, tuple(saved.findings))
+
+    def histories(self) -> list[History]:
+        """Those of the tables behind its frame. It is empty without a frame, or if the copy of a table has been discarded since."""
+        found = []
+        for name in sorted(self.table_names):
+            state = None if self.frame is None else self.frame.version.tables.get(name)
+            stored = self._copies[name].stored if name in self._copies else None
+            table_log = None if stored is None else stored.log
+            if state is None or stored is None or table_log is None or stored.build_count != state.build_number:
+                return []
+            topic = state.snapshot.source.topic
+            found += [History(topic, partition, *position) for partition, position in dict(table_log.state.histories).items()]
+        return found
 
     def set_rows(self, snapshot: TableSnapshot, findings: Sequence[Finding]) -> None:
         """The state stays the same object if nothing has changed, so that the views that read it do no work."""
@@ -297,6 +336,7 @@ class CircuitView(Member):
         """Let go of its inputs, whose files it would otherwise keep. It then has to be recomputed."""
         if self.frame is not None:
             self.released_offsets = self.input_offsets(self.frame)
+            self.revision += 1
         self.frame = self.inputs = None
 
     def discard(self) -> None:

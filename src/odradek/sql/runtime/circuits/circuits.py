@@ -10,6 +10,7 @@ from typing import Any, Final, final
 from odradek.base.errors import OdradekError
 from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.databases import DatabaseSource
+from odradek.sql.runtime.circuits.checkpoint_turns import CheckpointTurns
 from odradek.sql.runtime.circuits.circuit import Circuit
 from odradek.sql.runtime.circuits.circuit_view import CircuitView, directory_key
 from odradek.sql.runtime.circuits.election import servers_among
@@ -25,6 +26,8 @@ from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.state import Deployment, State
 from odradek.streams.assignment.task_id import HostInfo
 
+# A view that keeps its files may finish its job within this time. Cancelling the job leaves only its previous checkpoint.
+_JOB_GRACE_S: Final = 1.0
 # A view that stops gets this long to end its job. After that, its files stay until the next start.
 _JOB_END_S: Final = 3.0
 _POLL_S: Final = 0.02
@@ -43,6 +46,7 @@ class Circuits:
         self.publications: dict[str, Publication] = {}
         self._services, self._catalogs, self._endpoint = services, catalogs, endpoint
         self._threads = Threads()
+        self._turns = CheckpointTurns(self._threads, services.loop.time)
         # By the id of the source.
         self._circuits: dict[str, Circuit] = {}
         self._views: dict[CircuitView, tuple[DatabaseSource, Publication]] = {}
@@ -73,11 +77,12 @@ class Circuits:
     def add(self, database: DatabaseSource, deployment: Deployment) -> tuple[Circuit, Publication, ViewOutput]:
         """Call `define` afterwards."""
         services = self._services
+        self._turns.is_enabled = self.keeps_files
         if database.id not in self._circuits:
             self._circuits[database.id] = Circuit(services, database, self._catalogs.of(database), self._threads)
         circuit, group = self._circuits[database.id], publication_group(services, database, deployment)
         if group not in self.publications:
-            self.publications[group] = Publication(services, circuit, self._threads, database, deployment, self._endpoint)
+            self.publications[group] = Publication(services, circuit, self._threads, self._turns, database, deployment, self._endpoint)
         view, publication = CircuitView(services, deployment, self.directories), self.publications[group]
         self._views[view], self._defined = (database, publication), None
         return circuit, publication, publication.add(view)
@@ -85,8 +90,13 @@ class Circuits:
     def remove(self, view: CircuitView) -> None:
         """Call `define` afterwards, and then `close_view`."""
         self._views.pop(view)[1].remove(view)
-        view.work.cancellation.cancel()
+        if not self._is_kept(view):
+            view.work.cancellation.cancel()
         self._defined = None
+
+    def _is_kept(self, view: CircuitView) -> bool:
+        current = self._services.state.deployments.get(view.id)
+        return self.keeps_files and current is not None and directory_key(current) == directory_key(view.deployment)
 
     def define(self, *, is_closing: bool = False) -> None:
         """Follow the commands, and the views that were added or removed."""
@@ -111,31 +121,37 @@ class Circuits:
         task.add_done_callback(self._closing.discard)
 
     async def close_view(self, publication: Publication, output: ViewOutput) -> None:
-        """Return when a removed view writes nothing any more. Unless it was dropped, its rows stay for the next process."""
+        """Return when a removed view writes nothing any more. Unless it was dropped, it is saved for the next process."""
         view, services = output.view, self._services
+        grace_end_s = services.loop.time() + _JOB_GRACE_S
         await publication.finish([output])
         deadline_s = services.loop.time() + _JOB_END_S
-        while view.job is not None and services.loop.time() < deadline_s:
+        while view.is_busy and services.loop.time() < deadline_s:
+            if services.loop.time() > grace_end_s:
+                view.work.cancellation.cancel()
             await asyncio.sleep(_POLL_S)
         current, sources = services.state.deployments.get(view.id), services.state.catalog.sources.values()
-        is_kept = self.keeps_files and current is not None and directory_key(current) == directory_key(view.deployment)
+        is_kept = self._is_kept(view)
         is_replaced = current is None and any(
             source.topic == view.sink.topic or view.sink.topic in source.other_topics for source in sources
         )
-        if view.job is None and is_replaced:
+        if view.is_busy:
+            view.work.cancellation.cancel()
+            view.on_job_end = lambda: view.work.close(keeps_checkpoint=is_kept)
+        elif is_replaced:
             view.work.stop()
             self._replaced[view.work] = services.loop.call_later(PIN_MS_MAX / 1_000, self._close_replaced, view.work)
-        elif view.job is None:
-            # An interpreter that is shutting down starts no thread.
-            view.work.close(output.checkpoint_note() if is_kept else None)
         else:
-            view.on_job_end = lambda: view.work.close(None)
+            if is_kept:
+                self._turns.save_at_stop(output)
+            view.work.close(keeps_checkpoint=is_kept)
         view.release()
-        view.state = output.result = output.published = output.rejected = None
+        view.state = view.reopened = None
+        output.result = output.published = output.outdated = output.unshown = output.rejected = None
 
     def _close_replaced(self, work: ViewWork) -> None:
         self._replaced.pop(work).cancel()
-        work.close(None)
+        work.close()
 
     async def remove_unused_files(self) -> None:
         """Those of the views that were dropped while this server was down."""

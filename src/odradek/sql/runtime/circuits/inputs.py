@@ -11,6 +11,7 @@ import weakref
 from collections import Counter
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence
 from decimal import Decimal
+from itertools import pairwise
 from operator import itemgetter
 from typing import Any, Final, NamedTuple, final
 
@@ -21,10 +22,10 @@ from odradek.sql.engines.adhoc.sources import ColumnBatch
 from odradek.sql.engines.columnar.differences import SnapshotDifference, difference
 from odradek.sql.engines.columnar.key_lookups import LookupPath, find_rows, lookup_path, wanted_index
 from odradek.sql.engines.columnar.table_index import UnusableIndex
-from odradek.sql.engines.columnar.table_layout import ALL_KEYS, TableLayout
+from odradek.sql.engines.columnar.table_layout import TableLayout
 from odradek.sql.engines.columnar.table_snapshot import IndexRequests, TableSnapshot
 from odradek.sql.engines.duck.storage import storage_of
-from odradek.sql.engines.views.encoding import Change, are_plain, normalized, pack
+from odradek.sql.engines.views.encoding import END, Change, are_plain, normalized, pack
 from odradek.sql.engines.views.indexes import IndexColumns
 from odradek.sql.engines.views.sources import ViewSource
 from odradek.sql.errors import SqlError
@@ -39,6 +40,11 @@ _COUNTED_ROWS_MAX: Final = 512
 _ESTIMATE_GROWTH_MAX: Final = 2
 # A view continues with its plan after this change of a column, for as long as the values fit.
 _WIDENED: Final = (INTEGER, BIGINT)
+# Up to this size, a difference is decoded as it is, and in one part. A larger one is first reduced to the view's columns.
+_SMALL_ROWS_MAX: Final = 1_024
+_SMALL_BYTES_MAX: Final = 1 << 20
+# The views of a round share at most this many decoded changes.
+_SHARED_ROWS_MAX: Final = 32_768
 
 
 class InputMismatch(SqlError):
@@ -62,6 +68,7 @@ class SharedChanges:
         self._lock = threading.Lock()
         self._differences: dict[tuple[TableSnapshot | None, TableSnapshot], SnapshotDifference] = {}
         self._changes: dict[tuple[SnapshotDifference, tuple[str, ...]], list[Change]] = {}
+        self._shared_count = 0
 
     def difference(self, before: TableSnapshot, after: TableSnapshot) -> SnapshotDifference:
         with self._lock:
@@ -78,7 +85,9 @@ class SharedChanges:
         if found is None:
             found = changed.changes(names)
             with self._lock:
-                self._changes[changed, names] = found
+                if self._shared_count + len(found) <= _SHARED_ROWS_MAX:
+                    self._changes[changed, names] = found
+                    self._shared_count += len(found)
         return found
 
 
@@ -135,13 +144,17 @@ def _can_read(planned: SqlType, stored: SqlType) -> bool:
 
 @final
 class SnapshotRelation:
-    """See `maintenance.contract.Relation`."""
+    """See `maintenance.contract.Relation`. It has only the rows whose stored keys are in `key_range`, but estimates for all."""
 
-    def __init__(self, view_input: ViewInput, snapshot: TableSnapshot) -> None:
+    def __init__(self, view_input: ViewInput, snapshot: TableSnapshot, key_range: tuple[bytes, bytes] | None = None) -> None:
         self.snapshot = snapshot
         self.names = view_input.types.keys()
         self._input = view_input
+        self._key_range = key_range
         self._paths: dict[tuple[str, ...], LookupPath] = {}
+
+    def between(self, start: bytes, end: bytes) -> SnapshotRelation:
+        return SnapshotRelation(self._input, self.snapshot, (start, end))
 
     @property
     def row_count(self) -> int:
@@ -152,7 +165,7 @@ class SnapshotRelation:
         layout = self.snapshot.layout
         types = [(self._input.types[name], layout.type_of(name)) for name in names]
         widened = self._widened_positions(names)
-        for batch in self.snapshot.select(names, ALL_KEYS):
+        for batch in self.snapshot.select(names, [self._key_range or (b"", END)]):
             arrays = [_converted(array, planned, stored) for array, (planned, stored) in zip(batch.arrays, types, strict=True)]
             for position in widened:
                 self._check_range(names[position], [bound.as_py() for bound in pc.min_max(arrays[position]).values()])
@@ -193,8 +206,12 @@ class SnapshotRelation:
         wanted = set(map(identify, keys))
         found: list[Row] = []
         for rows, numbers in find_rows(self.snapshot, path, by, keys):
-            values = layout.scanned_rows(rows, numbers, by)
-            matching = [number for number, key in zip(numbers, values, strict=True) if identify(key) in wanted]
+            candidates = numbers
+            if self._key_range is not None:
+                in_range = range(*map(rows.keys.search, self._key_range))
+                candidates = [number for number in numbers if in_range.start <= number < in_range.stop]
+            values = layout.scanned_rows(rows, candidates, by)
+            matching = [number for number, key in zip(candidates, values, strict=True) if identify(key) in wanted]
             found += layout.scanned_rows(rows, matching, names)
             if rows_max is not None and len(found) > rows_max:
                 break
@@ -232,6 +249,45 @@ class SnapshotRelation:
 
 
 @final
+class _PartlyChanged:
+    """See `maintenance.contract.Relation`. The stored keys before `boundary` have their new rows, and the others their old ones."""
+
+    def __init__(self, before: SnapshotRelation, after: SnapshotRelation, boundary: bytes) -> None:
+        self._new = after.between(b"", boundary)
+        self._old = before.between(boundary, END)
+        self.row_count = max(before.row_count, after.row_count)
+
+    def batches(self, names: Sequence[str]) -> Iterator[ColumnBatch]:
+        yield from self._new.batches(names)
+        yield from self._old.batches(names)
+
+    def find(self, by: tuple[str, ...], keys: Collection[Row], names: Sequence[str], rows_max: int | None = None) -> list[Row]:
+        return self._new.find(by, keys, names, rows_max) + self._old.find(by, keys, names, rows_max)
+
+    def rows_per_key(self, by: tuple[str, ...]) -> float:
+        return self._new.rows_per_key(by)
+
+    def is_indexed(self, by: tuple[str, ...]) -> bool:
+        return self._new.is_indexed(by)
+
+
+@final
+class _Part:
+    """See `maintenance.contract.PartialChange`."""
+
+    def __init__(self, changed: SnapshotDifference, after: SnapshotRelation | _PartlyChanged, last: SnapshotRelation) -> None:
+        self.after = after
+        self.changed_count = changed.count
+        self._difference = changed
+        self._last = last
+
+    def changes(self, names: Sequence[str]) -> list[Change]:
+        changes = self._difference.changes(names)
+        self._last.check_fit(names, map(itemgetter(0), changes))
+        return changes
+
+
+@final
 class SnapshotChange:
     """See `maintenance.contract.InputChange`."""
 
@@ -245,15 +301,32 @@ class SnapshotChange:
         else:
             # A block that both snapshots share has other values for a column that has been replaced.
             self._difference = SnapshotDifference(old.layout, new.layout, difference(None, old).added, difference(None, new).added)
+        self._is_shared = _is_small(self._difference)
+        if not self._is_shared:
+            self._difference = self._difference.in_columns(list(after.names))
+
+    @property
+    def changed_bytes(self) -> int:
+        return self._difference.size_bytes
+
+    def parts(self, count: int) -> Iterator[_Part]:
+        ends = [END] * count if _is_small(self._difference) else self._difference.boundaries(count)
+        for start, end in pairwise([b"", *ends]):
+            rows = self.after if end == END else _PartlyChanged(self.before, self.after, end)
+            yield _Part(self._difference.between(start, end), rows, self.after)
 
     @property
     def changed_count(self) -> int:
         return self._difference.count
 
     def changes(self, names: Sequence[str]) -> list[Change]:
-        changes = self._shared.changes(self._difference, tuple(names))
+        changes = self._shared.changes(self._difference, tuple(names)) if self._is_shared else self._difference.changes(names)
         self.after.check_fit(names, map(itemgetter(0), changes))
         return changes
+
+
+def _is_small(changed: SnapshotDifference) -> bool:
+    return changed.count <= _SMALL_ROWS_MAX and changed.size_bytes <= _SMALL_BYTES_MAX
 
 
 def _converted(array: pa.Array, planned: SqlType, stored: SqlType) -> pa.Array:

@@ -55,6 +55,12 @@ class TopicMark(msgspec.Struct, frozen=True):
             return False
         return all(ends.get(partition) in (end - 1, end) for partition, end in enumerate(self.ends))
 
+    def precedes(self, topic_id: str, ends: Mapping[int, int]) -> bool:
+        """Whether the topic may have only got further records."""
+        if not topic_id or topic_id != self.topic_id or len(ends) != len(self.ends):
+            return False
+        return all(ends.get(partition, -1) >= end - 1 for partition, end in enumerate(self.ends))
+
 
 def decode_position(metadata: str | None) -> Position | None:
     """A tool that resets the group's offsets drops their metadata."""

@@ -19,6 +19,7 @@ from odradek.base.errors import Misuse, OdradekError, SettingError
 from odradek.client import BrokerError, ClientError, Producer, TopicPartition
 from odradek.sql.engines.views.topology import DEFAULT_SETTINGS
 from odradek.sql.language.catalog.databases import DatabaseSource
+from odradek.sql.runtime.circuits.checkpoint_turns import CheckpointTurns
 from odradek.sql.runtime.circuits.circuit import Circuit
 from odradek.sql.runtime.circuits.circuit_view import CircuitView
 from odradek.sql.runtime.circuits.election import Election, campaign, servers_among
@@ -72,7 +73,14 @@ class Publication:
     """Call the methods in the event loop. `servers` has those in its group at the last check."""
 
     def __init__(
-        self, services: Services, circuit: Circuit, threads: Threads, database: DatabaseSource, first: Deployment, endpoint: HostInfo | None
+        self,
+        services: Services,
+        circuit: Circuit,
+        threads: Threads,
+        turns: CheckpointTurns,
+        database: DatabaseSource,
+        first: Deployment,
+        endpoint: HostInfo | None,
     ) -> None:
         self.group = publication_group(services, database, first)
         self.outputs: dict[CircuitView, ViewOutput] = {}
@@ -82,6 +90,7 @@ class Publication:
         self.servers: set[HostInfo] = set()
         self.member_count = 0
         self._services, self._circuit, self._endpoint = services, circuit, endpoint
+        self._turns = turns
         self._catalog_topic = database.catalog_topic
         self._properties = first.record.streams_properties
         # Those of the producer, from the first term on.
@@ -137,6 +146,10 @@ class Publication:
 
     def _on_settled(self) -> None:
         are_new = [output.capture() for output in self.outputs.values()]
+        for output in self.outputs.values():
+            if output.show_saved_rows():
+                self._services.loop.call_soon(self._circuit.wake)
+            self._turns.offer(output, self._circuit.wake)
         if any(are_new) or self._state is not self._services.state:
             self._state = self._services.state
             self._wake.set()
@@ -175,6 +188,8 @@ class Publication:
         for output in self.outputs.values():
             offset = offsets.get(TopicPartition(output.topic, 0))
             output.note_position(None if offset is None else decode_position(offset.metadata))
+        if any(output.unshown is not None for output in self.outputs.values()):
+            self._circuit.wake()
 
     async def _check_groups(self) -> None:
         """A server of an earlier release joins the group of each view's Streams application."""

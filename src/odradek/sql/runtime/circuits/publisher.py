@@ -105,7 +105,7 @@ class Publisher:
                         await self._wake.wait()
         finally:
             for output in self.sending:
-                output.published = None
+                output.published = output.outdated = None
             self.sending = ()
             for output in self._parts.outputs():
                 output.cancel()
@@ -194,7 +194,8 @@ class Publisher:
         if not published.mark.matches(topic_id, ends):
             log.info("the topic of a view has changed; comparing it with the view", extra={"view": output.view.name, "topic": output.topic})
             output.cancel()
-            output.published = output.rejected = None
+            output.forget_published()
+            output.rejected = None
         elif output.preparing is None and output.prepared is None and 1_000 * (self._now_s() - output.committed_s) > RELEASE_MS:
             # The rows of a topic that is held must not keep their files for long.
             is_held = result is not None and (result.is_wrong or output.rejected is not None)
@@ -214,7 +215,7 @@ class Publisher:
         output.retry_delay_s = _RETRIES_S.after(output.retry_delay_s)
         output.retry_s = self._now_s() + output.retry_delay_s
         if isinstance(error, DamagedCopy):
-            output.published = None
+            output.published = output.outdated = None
             self._parts.circuit.discard(output.view, error.message)
             return
         output.failure = error.with_traceback(None)
@@ -395,7 +396,7 @@ class Publisher:
 
     def _note_committed(self, write: Write, published: Published | None) -> None:
         output = write.output
-        output.published, output.committed_s = published, self._now_s()
+        output.published, output.outdated, output.committed_s = published, None, self._now_s()
         output.note_position(write.position)
         if write.result is not None:
             output.failure, output.retry_delay_s = None, 0.0

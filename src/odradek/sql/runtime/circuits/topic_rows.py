@@ -27,9 +27,11 @@ _POLL_S: Final = 0.1
 _READING: Final[dict[str, object]] = {"isolation.level": "read_committed", "fetch.max.wait.ms": 100}
 
 
-def record_pages(services: Services, ends: Mapping[TopicPartition, int], cancellation: Cancellation) -> Iterator[list[ConsumerRecord]]:
+def record_pages(
+    services: Services, ends: Mapping[TopicPartition, int], cancellation: Cancellation, starts: Mapping[TopicPartition, int] | None = None
+) -> Iterator[list[ConsumerRecord]]:
     """Yield the committed records of these partitions, at least up to the offsets. This waits for open transactions."""
-    pages = _read(services.cluster, ends)
+    pages = _read(services.cluster, starts or {}, ends)
 
     async def next_page() -> list[ConsumerRecord] | None:
         return await anext(pages, None)
@@ -47,10 +49,14 @@ def record_pages(services: Services, ends: Mapping[TopicPartition, int], cancell
         yield page
 
 
-async def _read(cluster: Cluster, ends: Mapping[TopicPartition, int]) -> AsyncGenerator[list[ConsumerRecord], None]:
+async def _read(
+    cluster: Cluster, starts: Mapping[TopicPartition, int], ends: Mapping[TopicPartition, int]
+) -> AsyncGenerator[list[ConsumerRecord], None]:
     async with cluster.new_consumer(extra=_READING) as consumer:
         consumer.track_history()
         await consumer.assign(ends)
+        for partition, start in starts.items():
+            consumer.seek(partition, start)
         while any(consumer.positions().get(partition, 0) < end for partition, end in ends.items()):
             yield await consumer.get_many(_PAGE_RECORDS, timeout_s=_POLL_S)
 

@@ -5,10 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Mapping
-from contextlib import suppress
 from typing import NamedTuple, final
-
-import msgspec
 
 from odradek.base.clock_steps import CLOCK_STEPS
 from odradek.sql.engines.columnar.table_snapshot import TableSnapshot
@@ -16,6 +13,7 @@ from odradek.sql.runtime.circuits.circuit_view import CircuitView
 from odradek.sql.runtime.circuits.positions import Position, Progress, TopicMark
 from odradek.sql.runtime.circuits.schedule import Frame
 from odradek.sql.runtime.circuits.threads import Cancellation
+from odradek.sql.runtime.circuits.view_checkpoint import Reopened
 from odradek.sql.runtime.circuits.view_records import RecordEncoder, Records, TopicShape
 from odradek.sql.runtime.followed.read_positions import ReadPosition
 from odradek.sql.runtime.followed.versions import TableState
@@ -36,10 +34,11 @@ class Result(NamedTuple):
 
 
 class Published(NamedTuple):
-    """A topic with this mark has exactly these rows."""
+    """A topic with this mark has exactly these rows. If they are from a checkpoint, the topic had the mark at `saved_ms`."""
 
     snapshot: TableSnapshot
     mark: TopicMark
+    saved_ms: int | None = None
 
 
 class Prepared(NamedTuple):
@@ -64,6 +63,13 @@ class ViewOutput:
         self.position: Position | None = None
         self.is_position_known = False
         self.published: Published | None = None
+        # In place of `published`, the rows of a checkpoint after which the topic has got further records.
+        self.outdated: Published | None = None
+        # A checkpoint whose rows readers get if the position shows that the topic has no later ones.
+        self.unshown: Reopened | None = None
+        # See `CheckpointTurns`.
+        self.saved_s = self.next_save_s = added_s
+        self.saved_revision: tuple[int, TopicMark | None] | None = None
         # Whether a server of an earlier release runs the view as a Streams application. None until that has been checked.
         self.is_foreign: bool | None = None
         self.complete_ms: int | None = None
@@ -91,17 +97,43 @@ class ViewOutput:
         if view.topic != self.topic:
             self.cancel()
             self.topic, self.position, self.published, self.shape, self.rejected = view.topic, None, None, None, None
-            self.is_foreign, self.is_new = None, True
+            self.is_foreign, self.is_new, self.outdated = None, True, None
         if frame is None or view.is_stopped:
             self.result = None
         elif self.result is None or self.result.frame is not frame:
             self.result = Result(frame, frame.results[view], view.changed_ms, view.problem_counts, view.input_offsets(frame))
-        if view.job is None and view.work.checkpoint is not None:
-            (snapshot, note), view.work.checkpoint = view.work.checkpoint, None
-            with suppress(msgspec.DecodeError):
-                self.published = Published(snapshot, msgspec.json.decode(note, type=TopicMark))
-            self.is_foreign = None
+        if view.reopened is not None:
+            self._take_checkpoint(view.reopened)
+            view.reopened = None
         return self.result is not earlier
+
+    def _take_checkpoint(self, reopened: Reopened) -> None:
+        self.unshown, self.is_foreign = reopened, None
+        if reopened.published is not None and reopened.result.mark is not None:
+            self.published = Published(reopened.published, reopened.result.mark, reopened.result.saved_ms)
+        if self.is_position_known:
+            self.note_position(self.position)
+
+    def show_saved_rows(self) -> bool:
+        """Return whether the view has just got the rows of its checkpoint. No reader may get older rows than its topic has."""
+        if self.unshown is None or not self.is_position_known:
+            return False
+        saved, rows, _ = self.unshown
+        own, self.unshown = self.own_position, None
+        if saved.histories:
+            is_latest = own is None or saved.progress.includes(own.progress)
+        else:
+            is_latest = own is not None and saved.mark is not None and (own.term, own.progress) == (saved.mark.term, saved.progress)
+        if is_latest and self.view.state is None and not self.view.is_damaged:
+            self.view.show_saved_rows(rows, saved)
+            return True
+        return False
+
+    def forget_published(self) -> None:
+        """The topic no longer has the mark."""
+        is_saved = self.published is not None and self.published.saved_ms is not None
+        self.outdated = self.published if is_saved else None
+        self.published = None
 
     def cancel(self) -> None:
         if self.preparing is not None:
@@ -128,8 +160,9 @@ class ViewOutput:
     def note_position(self, position: Position | None) -> None:
         self.position, self.is_position_known = position, True
         own = self.own_position
-        if self.published is not None and (own is None or own.term != self.published.mark.term or self.published.mark.topic != self.topic):
-            self.published = None
+        known = self.published or self.outdated
+        if known is not None and (own is None or own.term != known.mark.term or known.mark.topic != self.topic):
+            self.published = self.outdated = None
         if own is not None and not own.is_held and own.stopped_at is None:
             self.view.was_published = self.topic == self.view.sink.topic
             self.view.has_empty_topic = False
@@ -143,10 +176,12 @@ class ViewOutput:
 
     def progress_of(self, result: Result) -> Progress:
         """All that a result is known to include."""
-        frame = result.frame
+        return self.progress_in(result.frame, result.input_offsets)
+
+    def progress_in(self, frame: Frame, input_offsets: int) -> Progress:
         catalog = max(frame.read_position.catalog, frame.version.position.catalog)
         clock_ms = frame.now_ms if self.view.uses_clock else 0
-        return Progress(catalog, frame.read_position.transactions, result.input_offsets, clock_ms)
+        return Progress(catalog, frame.read_position.transactions, input_offsets, clock_ms)
 
     def has_encoded(self, result: Result) -> bool:
         """Whether the topic has these rows, or has been held because some of them cannot be written."""
@@ -170,12 +205,3 @@ class ViewOutput:
         if own is None or own.is_held or own.stopped_at is not None or not frame.version.tables.keys() >= self.view.table_names:
             return False
         return own.progress.includes(Progress(position.catalog, position.transactions, self.view.input_offsets(frame)))
-
-    def checkpoint_note(self) -> bytes | None:
-        """What the next process needs to skip the comparison with the topic. None if there are no rows to keep."""
-        writer = self.view.work.writer
-        if self.view.state is None or writer is None:
-            return None
-        if self.published is None or self.published.snapshot is not writer.snapshot:
-            return b""
-        return msgspec.json.encode(self.published.mark)

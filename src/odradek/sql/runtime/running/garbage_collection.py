@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from typing import Final
 
 from odradek.broker.spare_memory import BROKER_GC_THRESHOLDS, BROKER_LONG_COLLECTION_S, FrozenGarbage, SurvivorFreezer
+from odradek.sql.runtime.running.spare_memory import SpareMemory
 from odradek.streams.runtime.launcher import tune_garbage_collector
 
 _GROWTH_CHECK_S: Final = 60.0
@@ -29,10 +30,12 @@ def tuned_garbage_collector() -> Iterator[None]:
     freezer = SurvivorFreezer(long_s=BROKER_LONG_COLLECTION_S)
     gc.callbacks.append(freezer)
     scanning = asyncio.create_task(_bound_frozen_garbage(), name="sql frozen garbage")
+    returning = asyncio.create_task(SpareMemory().run(), name="sql spare memory")
     try:
         yield
     finally:
         scanning.cancel()
+        returning.cancel()
         gc.callbacks.remove(freezer)
         gc.set_threshold(*thresholds)
 

@@ -9,6 +9,8 @@ from pathlib import Path
 
 import msgspec
 
+from odradek.sql.engines.columnar.block_files import LINK_SUFFIX
+
 
 class ViewUsage(msgspec.Struct, frozen=True):
     """`cpu_s` covers decoding, the steps, the stores and restorations since the server started the view, but not the Kafka clients.
@@ -34,7 +36,8 @@ def directory_bytes(path: Path) -> int:
     """This blocks. Files may be deleted meanwhile."""
     size_bytes = 0
     for directory, _, names in os.walk(path):
-        for name in names:
+        # The checkpoint of a view shares the files of its inputs.
+        for name in (name for name in names if not name.endswith(LINK_SUFFIX)):
             with suppress(OSError):
                 size_bytes += Path(directory, name).stat().st_size
     return size_bytes

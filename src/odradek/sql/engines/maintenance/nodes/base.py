@@ -13,11 +13,13 @@ from typing import Final, NamedTuple, Protocol
 from odradek.sql.engines.adhoc.run import picker
 from odradek.sql.engines.maintenance.arrangement import Arrangement
 from odradek.sql.engines.maintenance.keys import KeyOf, Positions, by_key, key_function, negated
+from odradek.sql.engines.maintenance.saved_state import ArrangementState, NodeState, StateMismatch
 from odradek.sql.engines.maintenance.work import NodeProblems, Work
 from odradek.sql.engines.views.encoding import Change, consolidator
 from odradek.sql.engines.views.operators.accumulators import Partial
 from odradek.sql.engines.views.plan import AggregateStep, Step, TopStep
 from odradek.sql.engines.views.relations import Call, Variable
+from odradek.sql.engines.views.state import Section
 from odradek.sql.language.syntax.expressions import Expression
 from odradek.sql.language.types.sql_types import Row
 
@@ -78,6 +80,8 @@ class Node:
         self.columns = columns
         self.inputs = inputs
         self.step_id = step_id
+        self._number = work.node_count
+        work.node_count += 1
         # The most nodes through which a lookup or a scan passes.
         self.height: int = 1 + max((source.height for source in inputs), default=0)
         self.problems = NodeProblems(work.log, step_id)
@@ -90,6 +94,8 @@ class Node:
         self.consolidate = consolidator([column.type for column in columns])
         self._accesses: dict[Positions, _Access] = {}
         self._arrangements: dict[Positions, Arrangement] = {}
+        # The lookups that an earlier process has found to need their arrangements.
+        self._arranged_lookups: set[Positions] = set()
         self._changes_by: dict[Positions, dict[Row, list[Change]]] = {}
 
     def walk(self) -> Iterator[Node]:
@@ -97,6 +103,43 @@ class Node:
         for child in self.inputs:
             yield from child.walk()
         yield self
+
+    def section(self, purpose: str) -> Section:
+        return self.work.scratch.section(f"{self._number} {purpose}")
+
+    def start(self) -> None:
+        """Load the state, unless it is about to be restored."""
+        if self.work.saved_dimensions is None:
+            self.load()
+
+    # Restarts
+
+    def save(self) -> NodeState:
+        """Return what the node has besides its sections. A subclass adds its own fields."""
+        arrangements = [
+            ArrangementState(by, arrangement.row_count, self._needs_arrangement(by)) for by, arrangement in self._arrangements.items()
+        ]
+        counts = dict(self.problems.counts)
+        return NodeState(signature=self._signature(), problem_counts=counts, is_counted=self.is_counted, arrangements=arrangements)
+
+    def restore(self, state: NodeState) -> None:
+        """This takes the place of `load`. Raises StateMismatch."""
+        if state.signature != self._signature():
+            raise StateMismatch(f"it has {state.signature} in place of {self._signature()}")
+        self.problems.counts.update(state.problem_counts)
+        self.is_counted = state.is_counted
+        for saved in state.arrangements:
+            self._arrangements[saved.by] = self._new_arrangement(saved.by)
+            self._arrangements[saved.by].row_count = saved.row_count
+            if saved.serves_lookups:
+                self._arranged_lookups.add(saved.by)
+
+    def _needs_arrangement(self, by: Positions) -> bool:
+        return self._accesses[by].needs_arrangement if by in self._accesses else by in self._arranged_lookups
+
+    def _signature(self) -> str:
+        columns = ", ".join(f"{column.name} {column.type}" for column in self.columns)
+        return f"{type(self).__name__} {self._number} of {self.step_id} ({columns})"
 
     # What subclasses define
 
@@ -183,6 +226,7 @@ class Node:
                 estimate = NEEDS_ARRANGEMENT
             elif by and not usable:
                 estimate = Estimate(estimate.read, min(estimate.returned, 1))
+            needs_arrangement |= by in self._arranged_lookups
             usable_part = picker([by.index(position) for position in usable])
             self._accesses[by] = _Access(usable, key_function(self.columns, by), usable_part, estimate, needs_arrangement)
         return self._accesses[by]
@@ -231,12 +275,15 @@ class Node:
     def arrangement(self, by: Positions) -> Arrangement:
         """Store the rows by these columns from now on. That happens once, so it does not count against the budget of a change."""
         if by not in self._arrangements:
-            arrangement = Arrangement(self.work.scratch.section(), self.columns, by)
+            arrangement = self._new_arrangement(by)
             with self.work.budget():
                 for batch in self.bulk.rows(self):
                     arrangement.add(batch)
             self._arrangements[by] = arrangement
         return self._arrangements[by]
+
+    def _new_arrangement(self, by: Positions) -> Arrangement:
+        return Arrangement(self.section(f"by {by}"), self.columns, by)
 
     def arranged_by(self) -> list[str]:
         return [self.names(by) for by in list(self._arrangements)]

@@ -24,7 +24,7 @@ class Clock(RowWise):
         # Only the bound can fail, which the operator counts.
         self.is_counted = True
         self._sections: list[Section] = []
-        self._operator = ClockTest(step, resources_of(self.work, self.problems, self._sections))
+        self._operator = ClockTest(step, resources_of(self, self._sections))
 
     def describe(self) -> str:
         return f"[ {self.step.kind} ] {self.step.describe()} | stores: {self.step.state()}"

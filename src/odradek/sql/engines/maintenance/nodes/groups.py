@@ -12,12 +12,13 @@ from functools import cached_property
 from itertools import chain, groupby, islice
 from typing import Any
 
-from odradek.sql.engines.maintenance.keys import Positions, by_key
+from odradek.sql.engines.maintenance.keys import Positions, by_key, key_decoder
 from odradek.sql.engines.maintenance.nodes.base import Estimate, Node
 from odradek.sql.engines.maintenance.nodes.stored import StoredOperator, resources_of
+from odradek.sql.engines.maintenance.saved_state import NodeState
 from odradek.sql.engines.maintenance.whole_groups import Evaluate, WholeAggregate, group_evaluator, is_summable
 from odradek.sql.engines.maintenance.work import OverBudget
-from odradek.sql.engines.views.encoding import Change
+from odradek.sql.engines.views.encoding import Change, pack
 from odradek.sql.engines.views.operators.accumulators import Accumulators, Partial
 from odradek.sql.engines.views.operators.aggregate import Aggregate
 from odradek.sql.engines.views.operators.base import Operator, Resources
@@ -94,6 +95,20 @@ class Groups(Node):
             self._store_all(1)
             self.is_counted = True
 
+    def save(self) -> NodeState:
+        state = super().save()
+        state.stores_all_groups = self.is_stored
+        state.hot_keys = list(map(pack, self._hot_keys))
+        state.stored_count = None if self._operator is None else self._operator.output.row_count
+        return state
+
+    def restore(self, state: NodeState) -> None:
+        super().restore(state)
+        self.is_stored = state.stores_all_groups
+        self._hot_keys = set(map(key_decoder(self.source.columns, self.keys), state.hot_keys))
+        if state.stored_count is not None:
+            self._stored.output.row_count = state.stored_count
+
     def _store_all(self, sign: int) -> None:
         self._forget_hot_groups()
         self.is_stored = True
@@ -114,7 +129,7 @@ class Groups(Node):
 
     @cached_property
     def _evaluate(self) -> Evaluate:
-        return group_evaluator(self.step, resources_of(self.work, self.problems, []))
+        return group_evaluator(self.step, resources_of(self, []))
 
     def _results(self, groups: Iterable[list[Change]], sign: int) -> list[Change]:
         results: list[Change] = []
@@ -186,7 +201,7 @@ class Groups(Node):
         return self._scan_groups(chain.from_iterable(batches), sign)
 
     def _finished(self, step: AggregateStep, states: Iterator[list[Partial]], sign: int) -> Iterator[list[Change]]:
-        aggregate = WholeAggregate(step, resources_of(self.work, self.problems, []))
+        aggregate = WholeAggregate(step, resources_of(self, []))
         for partials in states:
             self.problems.sign = sign
             yield aggregate.finish(partials)

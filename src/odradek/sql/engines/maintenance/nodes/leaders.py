@@ -10,6 +10,7 @@ from typing import Any, Final, final
 
 from odradek.sql.engines.maintenance.nodes.base import Node
 from odradek.sql.engines.maintenance.nodes.groups import Groups
+from odradek.sql.engines.maintenance.saved_state import NodeState
 from odradek.sql.engines.maintenance.work import OverBudget
 from odradek.sql.engines.views.encoding import END, Change, order_encoder
 from odradek.sql.engines.views.plan import TopStep
@@ -34,6 +35,15 @@ class Leaders(Groups):
         if self._horizon == END:
             return super().describe()
         return f"[ {self.step.kind} ] {self.step.describe()} | stores: the first {self._stored_count:,} rows, and its result"
+
+    def save(self) -> NodeState:
+        state = super().save()
+        state.top_horizon, state.top_count = self._horizon, self._stored_count
+        return state
+
+    def restore(self, state: NodeState) -> None:
+        super().restore(state)
+        self._horizon, self._stored_count = state.top_horizon, state.top_count
 
     def _all_items(self) -> Iterable[list[Any]]:
         spare_rows = self.work.limits.spare_top_rows + self.source.input_rows() // INPUT_ROWS_PER_SPARE_ROW

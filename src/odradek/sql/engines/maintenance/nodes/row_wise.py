@@ -9,6 +9,7 @@ from typing import Final, final
 from odradek.sql.engines.maintenance.arrangement import Arrangement
 from odradek.sql.engines.maintenance.keys import Positions
 from odradek.sql.engines.maintenance.nodes.base import Bulk, Estimate, Node
+from odradek.sql.engines.maintenance.saved_state import NodeState
 from odradek.sql.engines.maintenance.work import Work
 from odradek.sql.engines.views.encoding import Change
 from odradek.sql.engines.views.plan import ExplodeStep, Stage
@@ -174,7 +175,7 @@ class StoredRows(Node):
         super().__init__(work, bulk, source.columns if source else [], [source] if source else [], step_id)
         self.is_counted = True
         self.height = 0
-        self._rows = Arrangement(work.scratch.section(), self.columns, ())
+        self._rows = Arrangement(self.section("rows"), self.columns, ())
 
     def describe(self) -> str:
         return "[ ROWS ] | stores: the rows of its input" if self.inputs else "[ VALUES ] one row | stores: nothing"
@@ -185,6 +186,15 @@ class StoredRows(Node):
     def load(self) -> None:
         for batch in self.bulk.rows(self.inputs[0]) if self.inputs else [[((), 1)]]:
             self._rows.add(batch)
+
+    def save(self) -> NodeState:
+        state = super().save()
+        state.stored_count = self._rows.row_count
+        return state
+
+    def restore(self, state: NodeState) -> None:
+        super().restore(state)
+        self._rows.row_count = state.stored_count or 0
 
     def _advance(self) -> list[Change]:
         changes = [change for source in self.inputs for change in source.changes]

@@ -9,7 +9,8 @@ from odradek.sql.engines.adhoc.run import picker
 from odradek.sql.engines.maintenance.arrangement import Arrangement
 from odradek.sql.engines.maintenance.keys import Positions
 from odradek.sql.engines.maintenance.nodes.base import Estimate, Node
-from odradek.sql.engines.maintenance.work import NodeProblems, Work
+from odradek.sql.engines.maintenance.saved_state import NodeState
+from odradek.sql.engines.maintenance.work import Work
 from odradek.sql.engines.views.encoding import Change
 from odradek.sql.engines.views.operators.base import Operator, Resources
 from odradek.sql.engines.views.operators.join import Join
@@ -18,14 +19,15 @@ from odradek.sql.engines.views.state import Section
 from odradek.sql.language.types.sql_types import Row
 
 
-def resources_of(work: Work, problems: NodeProblems, sections: list[Section]) -> Resources:
-    """The operator's sections are added to `sections`."""
+def resources_of(node: Node, sections: list[Section]) -> Resources:
+    """For the node's only operator, whose sections are added to `sections`."""
+    work = node.work
 
     def open_section(number: int) -> Section:
-        sections.append(work.scratch.section())
+        sections.append(node.section(f"operator {number}"))
         return sections[-1]
 
-    return Resources(work.functions, problems, open_section, lambda side, items: None, lambda: work.now_ms, work.pacer)
+    return Resources(work.functions, node.problems, open_section, lambda side, items: None, lambda: work.now_ms, work.pacer)
 
 
 def drained(operator: Operator, work: Work) -> Iterator[list[Change]]:
@@ -49,9 +51,9 @@ class StoredOperator:
         """`kept` selects the columns of the node among those of the operator."""
         self._pick = None if kept is None else picker(kept)
         self._work, self._problems = node.work, node.problems
-        self._sections = [node.work.scratch.section()]
+        self._sections = [node.section("output")]
         self.output = Arrangement(self._sections[0], node.columns, by)
-        self._operator = create(resources_of(node.work, node.problems, self._sections))
+        self._operator = create(resources_of(node, self._sections))
 
     def initialize(self) -> None:
         self._problems.sign = 1
@@ -108,6 +110,15 @@ class StoredJoin(Node):
         for side in (1, 0):
             for batch in self.bulk.rows(self.inputs[side]):
                 self._stored.add(side, batch, 1)
+
+    def save(self) -> NodeState:
+        state = super().save()
+        state.stored_count = self._stored.output.row_count
+        return state
+
+    def restore(self, state: NodeState) -> None:
+        super().restore(state)
+        self._stored.output.row_count = state.stored_count or 0
 
     def _advance(self) -> list[Change]:
         changes: list[Change] = []

@@ -12,6 +12,7 @@ from typing import Any, Final, TypeAlias, final
 
 from odradek.sql.engines.maintenance.nodes.groups import Groups
 from odradek.sql.engines.maintenance.nodes.leaders import INPUT_ROWS_PER_SPARE_ROW
+from odradek.sql.engines.maintenance.saved_state import NodeState
 from odradek.sql.engines.maintenance.work import OverBudget
 from odradek.sql.engines.views.encoding import END, Change, key_getter, order_encoder, pack
 from odradek.sql.engines.views.operators.accumulators import Partial
@@ -66,6 +67,18 @@ class GroupsWithValues(Groups):
         assert isinstance(self.step, AggregateStep)
         self._horizons: dict[Call, _Horizons] = {call: {} for call in self.step.calls if self.step.stores_values(call)}
         return _AggregateWithHorizons(self.step, resources, self._horizons)
+
+    def save(self) -> NodeState:
+        state = super().save()
+        if state.stored_count is not None:
+            state.value_horizons = list(map(dict, self._horizons.values()))
+        return state
+
+    def restore(self, state: NodeState) -> None:
+        super().restore(state)
+        if state.stored_count is not None:
+            for horizons, saved in zip(self._horizons.values(), state.value_horizons, strict=True):
+                horizons.update(saved)
 
     def _load_groups(self, sign: int) -> None:
         step, stored = self.step, self._stored
