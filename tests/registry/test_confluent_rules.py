@@ -134,3 +134,28 @@ def test_a_reference_that_would_be_ignored_is_rejected(ask, subject):
     known = ask(f"POST /subjects/{subject}-old/versions", line_first)[1]["id"]
     ask(f"PUT /config/{subject}-old", {"validateNewSchemas": True})
     assert ask(f"POST /subjects/{subject}-old/versions", line_first)[1]["id"] == known
+
+
+def test_indirect_references_to_different_versions_are_rejected_unless_the_schema_chooses(ask, subject):
+    def reference(name, version=1):
+        return {"name": name, "subject": f"{subject}-{name}", "version": version}
+
+    def register(name, references, **fields):
+        return ask(f"POST /subjects/{subject}-{name}/versions", body(record(name, **fields), references=references))
+
+    ask.register(f"{subject}-Currency", record("Currency", code="string", note="string"))
+    ask.register(f"{subject}-Currency", record("Currency", code="string"))
+    for version in (1, 2):
+        assert register("Money", [reference("Currency", version)], currency="Currency")[0] == 200
+    for name, version in (("Line", 1), ("Discount", 1), ("Tax", 2)):
+        assert register(name, [reference("Money", version)], amount="Money")[0] == 200
+    conflicting = [reference("Line"), reference("Tax")]
+
+    status, error = register("Order", conflicting, line="Line", tax="Tax")
+
+    assert status == 422
+    assert f"Line uses version 1 of {subject}-Currency, and Tax uses version 2" in error["message"]
+    assert register("Offer", [reference("Line"), reference("Discount")], line="Line", discount="Discount")[0] == 200
+    assert register("Order", [reference("Money", 2), *conflicting], line="Line", tax="Tax")[0] == 200
+    # Order's choice also applies to the schemas that refer to it.
+    assert register("Invoice", [reference("Order"), reference("Tax")], order="Order", tax="Tax")[0] == 200

@@ -5,7 +5,7 @@ The steps are separate functions because parsing and compatibility checks can be
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import final
 
@@ -97,7 +97,7 @@ def check_reference_types(state: State, subject: str, content: Content) -> None:
 
 
 def check_references_apply(state: State, context: str, given: tuple[Reference, ...], stored: tuple[Reference, ...]) -> None:
-    """Reject a new schema if one of its references would be ignored. `stored` differs from `given` if normalization has sorted it.
+    """Reject a new schema if a direct or indirect reference would be ignored. `stored` is `given`, sorted if it was normalized.
 
     A name resolves to the first version that is found. Stored schemas rely on that, so a later reference cannot take precedence.
     """
@@ -111,6 +111,7 @@ def check_references_apply(state: State, context: str, given: tuple[Reference, .
                 f"reference uses version {used.version} of {used.subject} under that name; "
                 "use one version in both, or list this reference first"
             )
+    _check_indirect_references(state, context, given)
     if stored == given:
         return
     for name, used in _referenced_versions(state, context, stored, deleted=False).items():
@@ -120,6 +121,22 @@ def check_references_apply(state: State, context: str, given: tuple[Reference, .
                 f"normalization sorts its references, so {name} would be version {used.version} of {used.subject} instead of version "
                 f"{wanted.version} of {wanted.subject}; use one version in all references, or register it without normalization"
             )
+
+
+def _check_indirect_references(state: State, context: str, references: tuple[Reference, ...]) -> None:
+    """Two references must agree on each name that both lead to, unless the schema chooses its version with a reference of its own."""
+    own_names = {reference.name for reference in references}
+    first_uses: dict[str, tuple[Reference, SchemaVersion]] = {}
+    for reference in references:
+        reached = _referenced_versions(state, context, (reference,), deleted=False, skipped=own_names - {reference.name})
+        for name, wanted in reached.items():
+            earlier, used = first_uses.setdefault(name, (reference, wanted))
+            if not _is_interchangeable(state, wanted, used):
+                raise invalid_schema(
+                    f"its references disagree about {name}: {earlier.name} uses version {used.version} of {used.subject}, and "
+                    f"{reference.name} uses version {wanted.version} of {wanted.subject}; use one version in both, "
+                    f"or choose the version with a reference to {name}, listed first"
+                )
 
 
 def _is_interchangeable(state: State, first: SchemaVersion, second: SchemaVersion) -> bool:
@@ -138,7 +155,9 @@ def reference_texts(state: State, context: str, references: tuple[Reference, ...
     return {name: version.content.schema for name, version in _referenced_versions(state, context, references, deleted=deleted).items()}
 
 
-def _referenced_versions(state: State, context: str, references: tuple[Reference, ...], *, deleted: bool) -> dict[str, SchemaVersion]:
+def _referenced_versions(
+    state: State, context: str, references: tuple[Reference, ...], *, deleted: bool, skipped: Container[str] = ()
+) -> dict[str, SchemaVersion]:
     versions: dict[str, SchemaVersion] = {}
     opened: set[str] = set()
     # Iterate, because a long chain of references must not cause a RecursionError.
@@ -148,7 +167,7 @@ def _referenced_versions(state: State, context: str, references: tuple[Reference
         if done is not None:
             versions.setdefault(reference.name, done)
             continue
-        if reference.name in opened:
+        if reference.name in opened or reference.name in skipped:
             continue
         opened.add(reference.name)
         if len(opened) > REFERENCES_MAX:
