@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import json
 import time
+from contextlib import closing
 from pathlib import Path
 
 from odradek.base.error_codes import ErrorCode
 from odradek.protocol.messages.create_acls import AclCreation, CreateAclsRequest, CreateAclsResponse
 from odradek.protocol.messages.create_topics import CreatableTopic, CreateTopicsRequest, CreateTopicsResponse
+from odradek.protocol.messages.delete_topics import DeleteTopicsRequest, DeleteTopicsResponse, DeleteTopicState
 from odradek.protocol.messages.fetch import FetchPartition, FetchRequest, FetchResponse, FetchTopic
 from odradek.protocol.messages.list_offsets import ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic
 from odradek.security.acl import AclOperation, PatternType, Permission, ResourceKind
+from tests.broker.access.test_quotas_in_force import limit
 from tests.support.node_in_process import NodeInProcess
-from tests.support.polling import Deadline
+from tests.support.polling import Deadline, wait_until
 from tests.support.wire_client import WireClient
 
 
@@ -68,3 +71,21 @@ def test_refusals_and_changes_are_in_the_file_and_in_the_topic(tmp_path: Path) -
     }
     assert {"request": "CreateTopics", "operation": "CREATE", "allowed": True}.items() <= lines_in(file)[0].items()
     assert b'"request": "ListOffsets"' in records
+
+
+def test_default_quota_does_not_throttle_the_audit_topic() -> None:
+    """At one byte per second, the first write would delay the next by minutes."""
+    settings = {
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "allow.everyone.if.no.acl.found": "true",
+        "odradek.audit.topic": "audit",
+    }
+    with NodeInProcess(settings) as node, closing(node.client()) as client:
+        client.request(CreateTopicsRequest([CreatableTopic("audit", 1, 1)]), CreateTopicsResponse, 7)
+        limit(client, "producer_byte_rate", 1.0, kind="user")
+
+        for name in ("first-topic", "second-topic", "third-topic"):
+            client.request(DeleteTopicsRequest(topics=[DeleteTopicState(name=name)]), DeleteTopicsResponse, 6)
+            wait_until(lambda name=name: name.encode() in fetched(client, "audit"), f"the audit record of {name}", timeout_s=30)
+
+        assert fetched(client, "audit").count(b"first-topic") == fetched(client, "audit").count(b"third-topic")

@@ -45,9 +45,15 @@ def test_default_fetch_quota_does_not_throttle_the_standby():
         await pair.start(orders=NewTopic(1))
         async with pair.east.admin() as admin:
             (await admin.quotas.alter({(("user", None),): {"consumer_byte_rate": 10.0}})).all()
+        clock = asyncio.get_running_loop().time
+        started_s = clock()
         for _ in range(3):
             await write(pair.east, "x" * 50_000)
             await pair.west.catch_up()
+
+        # At the quota's rate, one record would take 5,000 s of virtual time.
+        assert clock() - started_s < 60
+        assert (await pair.west.copied_ends())[ORDERS] == 3
 
     pair.run(scenario)
 

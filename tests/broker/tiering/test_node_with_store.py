@@ -15,6 +15,7 @@ from odradek.protocol.messages.create_topics import CreatableTopic, CreatableTop
 from odradek.protocol.messages.delete_topics import DeleteTopicsRequest, DeleteTopicsResponse, DeleteTopicState
 from odradek.protocol.messages.list_offsets import ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic
 from odradek.storage.files.memory_filesystem import MemoryFileSystem
+from tests.broker.access.test_quotas_in_force import limit
 from tests.support.node_in_process import NodeInProcess
 from tests.support.polling import wait_until
 from tests.support.raw_produce import batch_of, produce
@@ -80,6 +81,23 @@ def test_segments_of_a_topic_come_to_the_store_and_leave_it_with_the_topic() -> 
         ).responses[0]
         assert deleted.error_code == ErrorCode.NONE
         wait_until(lambda: stored_logs(filesystem) == [])
+
+
+def test_default_quotas_do_not_throttle_the_remote_log_metadata() -> None:
+    """Each copy writes two records and reads them back. At one byte per second, that would take minutes."""
+    filesystem = MemoryFileSystem()
+    filesystem.make_directories(STORE)
+    with NodeInProcess(TIERED, filesystem) as node, closing(node.client()) as client:
+        assert create_topic(client, "orders", {"remote.storage.enable": "true", "internal.segment.bytes": "300"})[0] is ErrorCode.NONE
+        limit(client, "producer_byte_rate", 1e9, name="wire-client")
+        for key in ("producer_byte_rate", "consumer_byte_rate"):
+            limit(client, key, 1.0)
+
+        for _ in range(6):
+            assert produce(client, "orders", 0, batch_of([bytes(150)], timestamp_ms=now_ms())).error_code == ErrorCode.NONE
+
+        wait_until(lambda: len(stored_logs(filesystem)) == 5, "five copied segments", timeout_s=WAIT_S_MAX)
+        assert len({name[:20] for name in stored_logs(filesystem)}) == 5
 
 
 def test_topic_has_remote_storage_only_where_the_cluster_has() -> None:
