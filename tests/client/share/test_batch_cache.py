@@ -12,6 +12,7 @@ from odradek.client.share.core.batch_cache import BatchCache, DecodedRange
 from odradek.client.share.core.locks import SharePartition
 from odradek.testing import Kafka
 from tests.client.share.queue_scenarios import BROKER_SETTINGS, PATIENCE_S, Queue, take
+from tests.support.polling import until
 
 PARTITION = SharePartition(Uuid(bytes(16)), TopicPartition("jobs", 0))
 BATCH_SIZE = 50
@@ -49,6 +50,35 @@ def test_two_workers_download_each_batch_once(monkeypatch):
         asyncio.run(asyncio.wait_for(work(Queue(kafka.bootstrap, "jobs")), PATIENCE_S))
 
     assert sum(downloaded_bytes) < 2 * 1.3 * 3 * BATCH_SIZE * VALUE_BYTES
+
+
+def test_short_response_does_not_split_the_later_fetches(monkeypatch):
+    """The first response has 3 records. The next fetch must not request only the 7 that were free while their handlers started."""
+    requested_counts = []
+    fetch_request = session.ShareSession._fetch_request
+
+    def measure(*arguments):
+        request = fetch_request(*arguments)
+        requested_counts.append(request.max_records)
+        return request
+
+    async def work(queue):
+        await queue.fill(3)
+        consumer, handled = await queue.consumer(), []
+        processing = asyncio.create_task(consumer.process(handled.append, concurrency=10))
+        await until(lambda: len(handled) == 3)
+        async with Producer(queue.bootstrap) as producer:
+            await producer.send_many(queue.name, ["job"] * 100)
+        await until(lambda: len(handled) == 103)
+        consumer.stop()
+        await processing
+        await consumer.close()
+
+    monkeypatch.setattr(session.ShareSession, "_fetch_request", measure)
+    with Kafka(BROKER_SETTINGS) as kafka:
+        asyncio.run(asyncio.wait_for(work(Queue(kafka.bootstrap, "jobs")), PATIENCE_S))
+
+    assert set(requested_counts) == {10}
 
 
 @pytest.mark.parametrize("leader_epoch", [3, 4])

@@ -140,14 +140,14 @@ class ShareConsumer(Generic[KeyOrBytes, ValueOrBytes]):
         # The event loop adds the records, so that none is overlooked if Ctrl-C interrupts this thread while it receives them.
         unfinished: set[ShareRecord] = set()
 
-        async def take(count_max: int) -> list[ShareRecord[KeyOrBytes, ValueOrBytes]]:
-            records = await self._consumer._take_work(count_max)
+        async def take() -> list[ShareRecord[KeyOrBytes, ValueOrBytes]]:
+            records = await self._consumer._take_work(lambda: concurrency - len(unfinished))
             unfinished.update(records)
             return records
 
-        def take_records(count_max: int) -> list[ShareRecord[KeyOrBytes, ValueOrBytes]]:
+        def take_records() -> list[ShareRecord[KeyOrBytes, ValueOrBytes]]:
             try:
-                return self._run(partial(take, count_max))
+                return self._run(take)
             except ConsumerClosed:
                 return []
 
@@ -166,7 +166,7 @@ class ShareConsumer(Generic[KeyOrBytes, ValueOrBytes]):
             if concurrency > 1:
                 self._process_in_threads(take_records, handle, concurrency)
             while self._is_processing:
-                for record in take_records(1):
+                for record in take_records():
                     handle(record)
         finally:
             self._is_stopping = False
@@ -177,7 +177,7 @@ class ShareConsumer(Generic[KeyOrBytes, ValueOrBytes]):
         return not self._is_stopping and self._consumer._closing is None
 
     def _process_in_threads(
-        self, take: Callable[[int], list[ShareRecord]], handle: Callable[[ShareRecord[KeyOrBytes, ValueOrBytes]], None], concurrency: int
+        self, take: Callable[[], list[ShareRecord]], handle: Callable[[ShareRecord[KeyOrBytes, ValueOrBytes]], None], concurrency: int
     ) -> None:
         running: set[Future[None]] = set()
         with ThreadPoolExecutor(concurrency, thread_name_prefix="odradek handler") as pool:
@@ -186,7 +186,9 @@ class ShareConsumer(Generic[KeyOrBytes, ValueOrBytes]):
                     done, running = wait(running, None if len(running) >= concurrency else 0, FIRST_COMPLETED)
                     for future in done:
                         future.result()
-                    for record in take(concurrency - len(running)):
+                    if len(running) >= concurrency:
+                        continue
+                    for record in take():
                         future = pool.submit(handle, record)
                         future.add_done_callback(lambda finished: self.stop() if finished.exception() else None)
                         running.add(future)

@@ -230,8 +230,15 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
         handlers.check_arguments(handler, concurrency, retry)
         running: dict[asyncio.Task[None], ShareRecord] = {}
         errors: list[BaseException] = []
+        # A task leaves `running` one pass of the event loop after its handler has finished. A session can already fetch in that pass.
+        finished: set[asyncio.Task[None] | None] = set()
+
+        async def handle(record: ShareRecord) -> None:
+            await self._handle(handler, record, retry)
+            finished.add(asyncio.current_task())
 
         def on_done(task: asyncio.Task[None]) -> None:
+            finished.discard(task)
             # This also covers a task that was cancelled before it started.
             self._finish(running.pop(task), AcknowledgeType.RELEASE)
             if not task.cancelled() and (error := task.exception()) is not None:
@@ -244,8 +251,8 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
                     if len(running) >= concurrency:
                         await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
                         continue
-                    for record in await self._take_work(concurrency - len(running)):
-                        task = asyncio.create_task(self._handle(handler, record, retry), name="share record handler")
+                    for record in await self._take_work(lambda: concurrency - len(running) + len(finished)):
+                        task = asyncio.create_task(handle(record), name="share record handler")
                         running[task] = record
                         task.add_done_callback(on_done)
             except Exception as error:  # raised below, after the running handlers have finished
@@ -304,10 +311,15 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
         self._stop_signal.set()
         self._inbox.changed.set()
 
-    async def _take_work(self, count_max: int) -> list[ShareRecord[KeyOrBytes, ValueOrBytes]]:
-        """Wait for records whose locks are renewed without a time limit. The result is empty if `process` must check its state."""
+    async def _take_work(self, free_count: Callable[[], int]) -> list[ShareRecord[KeyOrBytes, ValueOrBytes]]:
+        """Wait for records whose locks are renewed without a time limit. The result is empty if `process` must check its state.
+
+        The free handlers are counted when a fetch is sent. With an earlier count, one short response, such as a redelivery, would split
+        all later fetches into two smaller ones.
+        """
+        count_max = self._settings[setting.MAX_POLL_RECORDS]
         try:
-            return await self._poll(min(count_max, self._settings[setting.MAX_POLL_RECORDS]), None, is_for_handlers=True)
+            return await self._poll(lambda: min(free_count(), count_max), None, is_for_handlers=True)
         except UnreadableRecord as error:
             log.warning("record cannot be deserialized; it is released", extra={"reason": str(error)})
         except ConsumerClosed:
@@ -344,11 +356,13 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
             raise Misuse(f"count_max is a number of records, not {count}; pass a timeout as timeout_s=")
         if count < 1:
             raise Misuse(f"count_max must be at least 1, not {count}")
-        records = await self._poll(count, timeout_s, is_for_handlers=False)
+        records = await self._poll(lambda: count, timeout_s, is_for_handlers=False)
         mark_seen(records)
         return records
 
-    async def _poll(self, count: int, timeout_s: float | None, *, is_for_handlers: bool) -> list[ShareRecord[KeyOrBytes, ValueOrBytes]]:
+    async def _poll(
+        self, count: Callable[[], int], timeout_s: float | None, *, is_for_handlers: bool
+    ) -> list[ShareRecord[KeyOrBytes, ValueOrBytes]]:
         self._check_open()
         if not self._member.topics:
             raise Misuse("this consumer has no topics: call `subscribe` first")
@@ -362,14 +376,15 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
                 error, inbox.error = inbox.error, None
                 raise error
             now_s = clock()
-            records = inbox.take(count, now_s, NEVER if is_for_handlers else now_s + self._settings[MAX_POLL_INTERVAL_MS] / 1_000)
+            records = inbox.take(count(), now_s, NEVER if is_for_handlers else now_s + self._settings[MAX_POLL_INTERVAL_MS] / 1_000)
             if not records or inbox.wanted_count:
                 # This poll or a concurrent one needs a fetch.
                 self._wake_sessions()
             if records:
                 return records
             if now_s >= deadline_s:
-                inbox.unmet_count = count if timeout_s is not None and timeout_s * 1_000 < self._settings[setting.FETCH_MAX_WAIT_MS] else 0
+                is_short = timeout_s is not None and timeout_s * 1_000 < self._settings[setting.FETCH_MAX_WAIT_MS]
+                inbox.unmet_count = count() if is_short else 0
                 break
             inbox.polls.append(count)
             try:

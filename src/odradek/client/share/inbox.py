@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final, final
 
 from odradek.base.errors import OdradekError
@@ -41,8 +41,8 @@ class Inbox:
         # The error that the next poll raises.
         self.error: OdradekError | None = None
         self.failed_acknowledgements: dict[TopicPartition, BrokerError] = {}
-        # The record counts of the waiting polls.
-        self.polls: list[int] = []
+        # The record counts of the waiting polls. That of `process` grows as its handlers finish.
+        self.polls: list[Callable[[], int]] = []
         # The count of a poll that has timed out. It causes one more fetch, so that polls with a zero timeout receive records too.
         self.unmet_count = 0
         self.commits_count = 0
@@ -51,7 +51,7 @@ class Inbox:
 
     @property
     def wanted_count(self) -> int:
-        return 0 if self.records else sum(self.polls) or self.unmet_count
+        return 0 if self.records else sum(count() for count in self.polls) or self.unmet_count
 
     def take(self, count_max: int, now_s: float, renew_until_s: float) -> list[ShareRecord]:
         """Remove and return buffered records. Those whose lock is gone are dropped, because the broker delivers them again."""
