@@ -8,13 +8,16 @@ from urllib.request import urlopen
 import pytest
 
 from odradek.base.error_codes import ErrorCode
+from odradek.base.errors import RequestRefused
 from odradek.base.identifiers import Uuid
 from odradek.broker.cluster_view.leader_hints import LeaderEndpoint
 from odradek.broker.metrics.address import MetricsAddress
 from odradek.broker.quorum.broker_peers import BrokerPeers
 from odradek.broker.share.acknowledgements import ACCEPT, REJECT, RELEASE
 from odradek.broker.share.exchange import UNKNOWN_PARTITIONS_MAX
+from odradek.broker.share.parts import COUNTED_GROUPS_MAX, ShareCounts
 from odradek.broker.share.response import PartitionOutcome, share_fetch_pieces
+from odradek.broker.share_state.persister import StatePersister
 from odradek.config.broker.security_settings import STANDARD_AUTHORIZER
 from odradek.config.resource_type import ResourceType
 from odradek.net.output import FileRange
@@ -174,6 +177,30 @@ def test_dead_letter_topic_is_created_if_that_is_enabled(make):
     a.poll((0, 0, REJECT))
 
     wait_until(lambda: queue.records_of("dlq.jobs"))
+
+
+def test_fetch_gets_an_error_that_java_retries_while_the_state_cannot_be_loaded(make, monkeypatch):
+    async def unavailable(*_):
+        raise RequestRefused(ErrorCode.COORDINATOR_NOT_AVAILABLE)
+
+    queue = make()
+    queue.produce(b"job")
+    a = Member(queue)
+    with monkeypatch.context() as outage:
+        outage.setattr(StatePersister, "read", unavailable)
+        errors = wait_until(lambda: [it.error_code for topic in a.request().responses for it in topic.partitions if it.error_code])
+
+    assert errors == [ErrorCode.NOT_LEADER_OR_FOLLOWER]
+    assert a.fetch() == [(0, 0, 1)]
+
+
+def test_metrics_name_a_limited_number_of_groups():
+    counts = ShareCounts()
+    for number in range(COUNTED_GROUPS_MAX + 2):
+        counts.count_discarded(f"group-{number}", 1)
+
+    assert (len(counts.discarded), counts.discarded[""]) == (COUNTED_GROUPS_MAX + 1, 2)
+    assert [counts.label_of(group_id) for group_id in ("group-0", "new")] == ["group-0", ""]
 
 
 def test_dead_letters_do_not_use_the_default_quota(make):

@@ -133,6 +133,9 @@ class SharePartitionLeader:
             error = NO_ERROR
         except RequestRefused as refused:
             error = refused.code
+            if error == ErrorCode.COORDINATOR_NOT_AVAILABLE:
+                # Java's share consumer throws IllegalStateException from `poll` for that error in a fetch. Every client retries this one.
+                error = ErrorCode.NOT_LEADER_OR_FOLLOWER
             return
         finally:
             if error != NO_ERROR:

@@ -39,16 +39,17 @@ class ShareCounts:
         self.dead_letters: Counter[str] = Counter()
         self.dead_letter_writes: Counter[str] = Counter()
         self.failed_dead_letter_writes: Counter[str] = Counter()
+        self._counted_groups: set[str] = set()
 
     def count_discarded(self, group_id: str, count: int) -> None:
-        """Count records that were archived without a DLQ. Beyond `COUNTED_GROUPS_MAX`, further groups share the empty id."""
-        is_counted = group_id in self.discarded or len(self.discarded) < COUNTED_GROUPS_MAX
-        self.discarded[group_id if is_counted else ""] += count
+        """Count records that were archived without a DLQ."""
+        self.discarded[self.label_of(group_id)] += count
 
     def label_of(self, group_id: str) -> str:
         """Return the group id under which to count. Beyond `COUNTED_GROUPS_MAX`, further groups share the empty one."""
-        is_counted = group_id in self.dead_letter_writes or len(self.dead_letter_writes) < COUNTED_GROUPS_MAX
-        return group_id if is_counted else ""
+        if len(self._counted_groups) < COUNTED_GROUPS_MAX:
+            self._counted_groups.add(group_id)
+        return group_id if group_id in self._counted_groups else ""
 
 
 @final
