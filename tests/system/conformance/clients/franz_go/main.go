@@ -321,6 +321,10 @@ func main() {
 		restartLoad(strings.Split(os.Args[1], ","), os.Args[3])
 		return
 	}
+	if len(os.Args) == 3 && os.Args[2] == "fleet" {
+		fleet(strings.Split(os.Args[1], ","))
+		return
+	}
 	if len(os.Args) > 2 {
 		load(strings.Split(os.Args[1], ","), os.Args[2], os.Args[3], os.Args[4])
 		return
