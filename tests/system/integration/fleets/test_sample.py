@@ -1,5 +1,6 @@
 """One round of `make fleets`, with its first two faults, and the plans that the search relies on."""
 
+import confluent_kafka
 import pytest
 
 from tests.sampling import random_seed
@@ -12,6 +13,8 @@ from tests.system.integration.fleets.plan import ROUND_SIZE, UNLIMITED, FleetPla
 def test_groups_of_third_party_clients_recover_and_lose_no_job_when_their_coordinator_stalls_and_dies(tmp_path):
     if reason := toolchain.missing_java_tools() or toolchain.missing_franz_go():
         pytest.skip(reason)
+    if not hasattr(confluent_kafka, "ShareConsumer"):
+        pytest.skip("this confluent-kafka has no share consumer")
     first = random_seed() * ROUND_SIZE
 
     failures = run_round(range(first, first + ROUND_SIZE), tmp_path, THIS_ODRADEK, faults_count=2)
