@@ -45,6 +45,13 @@ def commit_before_the_assignment_is_there() -> ErrorCode:
     return scenario.commit(5, member, GENERATION)
 
 
+def commit_of_a_static_member_without_its_member_id() -> ErrorCode:
+    scenario = GroupScenario()
+    scenario.join(instance_id="one")
+    scenario.advance(scenario.settings.initial_rebalance_delay_ms * 2)
+    return scenario.group.refusal_of_commit("", "one", GENERATION, is_transactional=False, version=9)
+
+
 def commit_of_a_former_self() -> ErrorCode:
     scenario = GroupScenario()
     former = scenario.join(instance_id="one")
@@ -204,6 +211,9 @@ CASES = [
     RefusalCase("OffsetCommit", "a_past_generation", ErrorCode.ILLEGAL_GENERATION, lambda: commit_of_member(generation=0)),
     RefusalCase("OffsetCommit", "a_coming_generation", ErrorCode.ILLEGAL_GENERATION, lambda: commit_of_member(generation=2)),
     RefusalCase("OffsetCommit", "a_former_self", ErrorCode.FENCED_INSTANCE_ID, commit_of_a_former_self),
+    RefusalCase(
+        "OffsetCommit", "an_instance_without_member_id", ErrorCode.UNKNOWN_MEMBER_ID, commit_of_a_static_member_without_its_member_id
+    ),
     RefusalCase("OffsetCommit", "one_without_an_assignment", ErrorCode.REBALANCE_IN_PROGRESS, commit_before_the_assignment_is_there),
     RefusalCase(
         "OffsetCommit", "too_long_metadata", ErrorCode.OFFSET_METADATA_TOO_LARGE, lambda: GroupScenario().commit(5, metadata="m" * 4_097)

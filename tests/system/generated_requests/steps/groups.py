@@ -111,7 +111,9 @@ class Offsets(GroupRequests):
         ]
         version = self.version("OffsetCommit", self.pick(0, 9))
         request = {"group_id": self.group_id(), **member, "topics": topics}
-        await self.send("OffsetCommit", request, await self.node(), version, situations=oversized_metadata)
+        anonymous = [] if member["member_id"] else ["no member id"]
+        node = await self.node()
+        await self.send("OffsetCommit", request, node, version, situations=lambda *responses: oversized_metadata(*responses) + anonymous)
 
     @step(4)
     async def fetch(self):

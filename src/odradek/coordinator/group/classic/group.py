@@ -406,14 +406,16 @@ class ClassicGroup:
         if epoch < 0 and self.state is ClassicState.EMPTY:
             # An admin client or a consumer without group management may commit while the group is empty.
             return ErrorCode.NONE
+        if not member_id and not is_transactional:
+            # librdkafka drops its member id when its session times out, and can then still send a queued commit with its instance id.
+            # Apache Kafka returns FENCED_INSTANCE_ID, which is fatal, although no other consumer has that instance id.
+            return ErrorCode.UNKNOWN_MEMBER_ID
         if epoch >= 0 or member_id or instance_id is not None:
             code = self.refusal_of_member(member_id, instance_id)
             if code is not ErrorCode.NONE:
                 return code
             if epoch != self.generation:
                 return ErrorCode.ILLEGAL_GENERATION
-        elif not is_transactional and self.state is not ClassicState.EMPTY:
-            return ErrorCode.UNKNOWN_MEMBER_ID
         if not is_transactional and self.state is ClassicState.COMPLETING_REBALANCE:
             # The member knows the new generation, but its partitions may have been reassigned.
             return ErrorCode.REBALANCE_IN_PROGRESS
