@@ -160,8 +160,6 @@ class Fleet:
 
     def __str__(self) -> str:
         jobs = self.jobs
-        counts = (
-            f"{len(self._starts)} members, {len(jobs.written)} jobs, {jobs.repeated_count} repeated, {len(jobs.dead_lettered)} in the DLQ"
-        )
+        counts = f"{len(jobs.written)} jobs, {jobs.repeated_count} repeated, {len(jobs.dead_lettered)} in the DLQ"
         outcome = f"FAILED {self.failure}" if self.failure else f"recovered within {self.recovery_s_max:.0f} s"
         return f"seed {self.plan.seed} ({self.plan}): {len(self._starts)} members, {counts}; {outcome}"
