@@ -16,6 +16,7 @@ from typing import Final
 from confluent_kafka import Producer
 
 from odradek.client import Admin, ClientError, NewTopic, Resource, ResourceType, entity
+from tests.support.polling import until
 from tests.support.runnable_clock import RunnableClock
 from tests.system.integration.fleets.hosts import Host, Member
 from tests.system.integration.fleets.jobs import DELIVERIES_MAX, PARTITIONS_COUNT, Jobs
@@ -31,6 +32,19 @@ RESTART_PAUSE_S: Final = 2.0
 
 class SeedFailed(Exception):
     """The group has violated a guarantee."""
+
+
+async def set_quota(admin: Admin, client_id: str | None, key: str, value: float | None) -> None:
+    """The admin client does not repeat a change after a controller failover, but this one is idempotent."""
+
+    async def attempt() -> ClientError | None:
+        try:
+            (await admin.quotas.alter({entity(client_id=client_id): {key: value}})).all()
+        except ClientError as error:
+            return error
+        return None
+
+    await until(attempt, "a quota change", accept=lambda error: error is None)
 
 
 class Fleet:
@@ -87,7 +101,7 @@ class Fleet:
         self.history.append(f"{time.strftime('%H:%M:%S')} {event}")
 
     async def _set_quota(self, key: str, value: float | None) -> None:
-        (await self._admin.quotas.alter({entity(client_id=self.name): {key: value}})).all()
+        await set_quota(self._admin, self.name, key, value)
 
     def _stop(self, name: str) -> None:
         self._stopped.add(name)

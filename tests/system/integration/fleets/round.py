@@ -13,11 +13,11 @@ from typing import Final
 from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer
 from confluent_kafka import TopicPartition as AssignedPartition
 
-from odradek.client import Acl, AclOperation, Admin, ClientError, PatternType, ResourceKind, ScramMechanism, TopicPartition, entity
+from odradek.client import Acl, AclOperation, Admin, ClientError, PatternType, ResourceKind, ScramMechanism, TopicPartition
 from tests.support.polling import until
 from tests.support.runnable_clock import RunnableClock
 from tests.system.integration.fleets.cluster import NODES_COUNT, WORKER, WORKER_PASSWORD, Cluster
-from tests.system.integration.fleets.fleet import Fleet
+from tests.system.integration.fleets.fleet import Fleet, set_quota
 from tests.system.integration.fleets.hosts import Host
 from tests.system.integration.fleets.plan import COORDINATOR, LIBRARIES, MARGIN_S, Fault, faults_of, round_of
 from tests.system.integration.node_process import NodeProcess
@@ -80,9 +80,8 @@ class Round:
 
     async def _set_default_quota(self, rate: float | None) -> None:
         """Limit every producer but that of the jobs, or with None remove the limit."""
-        rates = {None: rate, PRODUCER_ID: None if rate is None else 1e9}
-        changes = {entity(client_id=client_id): {"producer_byte_rate": value} for client_id, value in rates.items()}
-        (await self._admin.quotas.alter(changes)).all()
+        for client_id, value in ((PRODUCER_ID, None if rate is None else 1e9), (None, rate)):
+            await set_quota(self._admin, client_id, "producer_byte_rate", value)
 
     async def _exchange_jobs(self, producer: Producer, dead_letters: Consumer) -> None:
         """Write jobs during the episodes, and read the DLQs."""
