@@ -71,7 +71,7 @@ def test_group_goes_down_when_a_tool_removes_the_last_member_of_the_new_protocol
     assert scenario.leave(("modern", None)) == [ErrorCode.NONE]
 
     assert scenario.type_name == "classic"
-    assert modern.beat().error_code == ErrorCode.GROUP_ID_NOT_FOUND
+    assert modern.beat().error_code == ErrorCode.UNKNOWN_MEMBER_ID
     settle(scenario, classic)
     check_shared([classic], ORDERS)
 

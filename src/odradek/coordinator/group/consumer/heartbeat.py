@@ -14,7 +14,7 @@ from typing import Final, final
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import Uuid, random_uuid, uuid_to_text
 from odradek.coordinator.group.caller import Caller
-from odradek.coordinator.group.classic.group import ClassicGroup, ClassicState
+from odradek.coordinator.group.classic.group import CONSUMER_PROTOCOL_TYPE, ClassicGroup, ClassicState
 from odradek.coordinator.group.consumer import records as consumer_records
 from odradek.coordinator.group.consumer.group import ConsumerGroup
 from odradek.coordinator.group.consumer.heartbeat_interval import heartbeat_interval_ms
@@ -142,6 +142,8 @@ class ConsumerHeartbeat:
         is_joining = request.member_epoch == JOIN_EPOCH
         settings = self._settings_of(request.group_id)
         records: list[CoordinatorRecord] = []
+        if not is_joining:
+            self._reject_member_of_downgraded_group(request)
         group, converted = self._group(request.group_id, records, settings, is_joining=is_joining)
         refuse_if_full(group, request.member_id, request.instance_id, settings)
         member_id = request.member_id or uuid_to_text(random_uuid(self._rng))
@@ -166,6 +168,17 @@ class ConsumerHeartbeat:
             is_rebalance_due=converted is not None and converted.state not in (ClassicState.STABLE, ClassicState.EMPTY),
         )
         return work, converted
+
+    def _reject_member_of_downgraded_group(self, request: ConsumerGroupHeartbeatRequest) -> None:
+        """Make a member rejoin whose expiry has left a classic group, unless a classic member has taken its instance id.
+
+        Apache Kafka returns GROUP_ID_NOT_FOUND, which is fatal for Java's client and librdkafka.
+        """
+        group = self._groups.get(request.group_id)
+        if not isinstance(group, ClassicGroup) or group.protocol_type != CONSUMER_PROTOCOL_TYPE:
+            return
+        if request.instance_id not in group.static_members:
+            raise Refused(ErrorCode.UNKNOWN_MEMBER_ID, f"Member {request.member_id} is not a member of group {request.group_id}.")
 
     def _group(
         self, group_id: str, records: list[CoordinatorRecord], settings: GroupSettings, *, is_joining: bool
