@@ -28,6 +28,7 @@ LONG_FILES = (
     "tests/system/deployment/",
     "tests/system/hosts/test_sample.py",
     "tests/system/integration/cluster/test_copied_folders.py",
+    "tests/system/integration/fleets/",
     "tests/system/integration/test_churn.py",
     "tests/system/integration/test_engine_recipes.py",
     "tests/system/integration/test_pipeline_kills.py",
