@@ -340,3 +340,30 @@ def test_few_files_are_open_however_many_logs_there_are(tmp_path: Path) -> None:
 
     assert all([value for _, value in read_values(log)] == [b"0", b"1", b"2"] for log in made)
     logs.close()
+
+
+def test_unchanged_checkpoint_is_rarely_written_but_still_reveals_a_failed_disk(monkeypatch: pytest.MonkeyPatch) -> None:
+    machine, path, written = Machine(), "/data/replication-offset-checkpoint", []
+    logs = machine.start()
+    log = logs.create(FIRST, TOPIC_ID, machine.configuration)
+    replace = MemoryFileSystem.replace
+    monkeypatch.setattr(
+        MemoryFileSystem, "replace", lambda *arguments, sync: written.append(arguments[1]) or replace(*arguments, sync=sync)
+    )
+
+    def writes_in(rounds: int) -> int:
+        written.clear()
+        for _ in range(rounds):
+            logs.checkpoints.write(Checkpoint.HIGH_WATERMARKS)
+        return written.count(path)
+
+    def fail(_: MemoryFile) -> None:
+        raise OSError(errno.EIO, "Input/output error")
+
+    assert writes_in(120) == 2
+    append(log, 5)
+    assert (writes_in(2), machine.filesystem.read_bytes(path)) == (1, b"0\n1\norders 0 5\n")
+    machine.filesystem.unlink(path)
+    assert writes_in(2) == 1
+    monkeypatch.setattr(MemoryFile, "fsync", fail)
+    assert (writes_in(1), logs.directories.online()) == (0, [])

@@ -11,9 +11,10 @@ from __future__ import annotations
 
 import logging
 import threading
+from array import array
 from collections.abc import Mapping, Sequence
 from operator import itemgetter
-from typing import final
+from typing import NamedTuple, final
 
 from odradek.base.errors import StartRefused
 from odradek.base.identifiers import METADATA_TOPIC_NAME, TopicPartition, Uuid
@@ -41,9 +42,19 @@ LOCK_FILE = ".lock"
 OBSOLETE_BOOT_MARKER = "odradek-checked-boot"
 # A disk is no longer full after accepting writes for this long without a failure. A full disk can still accept small writes.
 SHORTAGE_OVER_AFTER_MS = 5_000
+# An unchanged checkpoint is only synced, which still reveals a failed disk. After this many times it is written again.
+UNCHANGED_CHECKPOINTS_MAX = 60
 
 log = logging.getLogger("odradek.storage.log_directory")
 LOCK_POLL_S = 0.05
+
+
+class _Written(NamedTuple):
+    """The content of a durable checkpoint, and how often it has not been written since."""
+
+    partitions: list[TopicPartition]
+    offsets: array[int]
+    skipped_count: int
 
 
 @final
@@ -57,6 +68,7 @@ class LogDirectory:
         "_shortage",
         "_shortage_ms",
         "_writing",
+        "_written",
         "_written_numbers",
         "failure",
         "health",
@@ -75,6 +87,7 @@ class LogDirectory:
         self._lock = lock
         self._writing = threading.Lock()
         self._written_numbers: dict[str, int] = {}
+        self._written: dict[str, _Written] = {}
         self.path = path
         self.meta = meta
         self.failure: OSError | None = None
@@ -222,10 +235,30 @@ class LogDirectory:
         self._lock_checkpoints()
         try:
             if number > self._written_numbers.get(name, 0):
-                write_offset_checkpoint(self._filesystem, f"{self.path}/{name}", offsets)
+                self._write_if_changed(name, offsets)
                 self._written_numbers[name] = number
         finally:
             self._writing.release()
+
+    def _write_if_changed(self, name: str, offsets: Mapping[TopicPartition, int]) -> None:
+        path = f"{self.path}/{name}"
+        content = _Written(list(offsets), array("q", offsets.values()), skipped_count=0)
+        # The file's content is unknown if this call fails.
+        written = self._written.pop(name, None)
+        is_unchanged = written is not None and (written.partitions, written.offsets) == (content.partitions, content.offsets)
+        if written is not None and is_unchanged and written.skipped_count < UNCHANGED_CHECKPOINTS_MAX and self._is_writable(path):
+            content = content._replace(skipped_count=written.skipped_count + 1)
+        else:
+            write_offset_checkpoint(self._filesystem, path, offsets)
+        self._written[name] = content
+
+    def _is_writable(self, path: str) -> bool:
+        """False if the file is missing. Raises OSError if the disk has failed, or the file system has become read-only."""
+        try:
+            self._filesystem.open(path).fsync()
+        except FileNotFoundError:
+            return False
+        return True
 
     def _lock_checkpoints(self) -> None:
         """Acquire the checkpoint lock. On the event loop, this raises `DiskStalled` if the disk stops responding."""
