@@ -11,7 +11,7 @@ from odradek.records.control import ControlType
 from odradek.records.end_marker import encode_end_marker
 from odradek.records.record import Record
 from odradek.storage.files.filesystem import RealFileSystem
-from odradek.storage.segment.transaction_index import AbortedTransaction
+from odradek.storage.segment.transaction_index import AbortedTransaction, TransactionIndex
 from tests.storage.building import START_MS, Shelf, idempotent, small_segments
 
 
@@ -156,3 +156,38 @@ def test_follower_has_the_same_transactions_as_its_leader() -> None:
 
     assert seen(follower) == seen(leader) == 1
     assert follower.log.aborted_transactions(0, 10) == leader.log.aborted_transactions(0, 10)
+
+
+def one_batch_per_segment() -> Shelf:
+    return Shelf(small_segments(segment_bytes=100))
+
+
+def test_search_for_aborted_transactions_examines_a_segment_without_any_only_once(monkeypatch) -> None:
+    shelf, examined, entries = one_batch_per_segment(), [], TransactionIndex.entries
+    shelf.append_batch(transactional(0, 1))
+    for _ in range(200):
+        shelf.append("plain")
+    shelf.append_batch(marker(ControlType.ABORT, 1))
+    shelf.append("last")
+    assert len(shelf.log.segments) > 200
+    monkeypatch.setattr(TransactionIndex, "entries", lambda index, **options: examined.append(index) or entries(index, **options))
+
+    found = [[aborted.last_offset for aborted in shelf.log.aborted_transactions(offset, offset + 1)] for offset in range(200)]
+
+    assert found == [[201]] * 200
+    assert len(examined) < 5 * 200
+
+
+def test_segment_that_a_truncation_has_made_active_again_is_searched_again() -> None:
+    shelf = Shelf()
+    shelf.append_batch(transactional(0, 1))
+    shelf.append("truncated")
+    shelf.log.roll()
+    shelf.append("truncated")
+    assert shelf.log.aborted_transactions(0, 1) == []
+
+    shelf.log.truncate_to(1)
+    shelf.append_batch(marker(ControlType.ABORT, 1))
+    shelf.log.roll()
+
+    assert [aborted.last_offset for aborted in shelf.log.aborted_transactions(0, 1)] == [1]

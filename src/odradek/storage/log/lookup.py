@@ -72,11 +72,11 @@ def first_with_max_timestamp(segments: Segments, record_bytes_max: int) -> Times
 def aborted_transactions(segments: Segments, first_offset: int, upper_bound: int, *, never_waits: bool = False) -> list[AbortedTransaction]:
     """The aborted transactions with records from `first_offset` to before `upper_bound`."""
     found: list[AbortedTransaction] = []
-    segment: Segment | None = segments.floor(first_offset) or segments.first
-    while segment is not None:
+    base_offset = (segments.floor(first_offset) or segments.first).base_offset
+    while True:
+        segment = segments.next_with_aborted(base_offset, never_waits)
         more, is_complete = segment.transaction_index.collect(first_offset, upper_bound, never_waits=never_waits)
         found.extend(more)
-        if is_complete:
-            break
-        segment = segments.higher(segment.base_offset)
-    return found
+        if is_complete or segment is segments.active:
+            return found
+        base_offset = segment.base_offset + 1

@@ -145,6 +145,11 @@ class Segment:
         assert self._files is None
         self._has_no_transaction_index = True
 
+    def has_aborted_transactions(self, never_waits: bool) -> bool:
+        if self._files is None and self._has_no_transaction_index:
+            return False
+        return bool(self.transaction_index.entries(never_waits=never_waits))
+
     def _touched(self) -> SegmentFiles:
         files = self._files
         return self._wake(is_new=False) if files is None else files

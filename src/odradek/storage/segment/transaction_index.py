@@ -8,7 +8,9 @@ Entries are written immediately. If the disk is full, they stay pending in memor
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterable
+from operator import attrgetter
 from struct import Struct
 
 from odradek.base.quick_dataclass import dataclass
@@ -20,6 +22,7 @@ from odradek.storage.files.open_files import FileHandle
 ENTRY_SIZE = 34
 ENTRY_VERSION = 0
 _ENTRY = Struct(">hqqqq")
+_LAST_OFFSET = attrgetter("last_offset")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -96,8 +99,10 @@ class TransactionIndex:
         The second value is True if no later segment can contain another one.
         """
         found = []
-        for aborted in self.entries(never_waits=never_waits):
-            if aborted.last_offset >= first_offset and aborted.first_offset < upper_bound:
+        entries = self.entries(never_waits=never_waits)
+        for index in range(bisect_left(entries, first_offset, key=_LAST_OFFSET), len(entries)):
+            aborted = entries[index]
+            if aborted.first_offset < upper_bound:
                 found.append(aborted)
             if aborted.last_stable_offset >= upper_bound:
                 return found, True
