@@ -89,10 +89,15 @@ def at_hand(families: Callable[[], Iterable[Family]]) -> Callable[[], AsyncItera
     return source
 
 
-async def exposition(sources: Iterable[Callable[[], AsyncIterator[Family]]]) -> AsyncIterator[bytes]:
-    """Yield the text of all sources in chunks, releasing the event loop after each. A metric's lines are contiguous."""
+async def exposition(sources: Iterable[Callable[[], AsyncIterator[Family]]], *, has_partitions: bool = True) -> AsyncIterator[bytes]:
+    """Yield the text of all sources in chunks, releasing the event loop after each. A metric's lines are contiguous.
+
+    Without `has_partitions`, the metrics with a `partition` label are omitted.
+    """
     for families in sources:
         async for metric, values in families():
+            if not has_partitions and "partition" in metric.labels:
+                continue
             yield metric.heading().encode()
             lines = metric.lines(values)
             while piece := "".join(islice(lines, VALUES_PER_SLICE)):

@@ -71,7 +71,7 @@ class NodeMetrics:
         """Register the metrics sources and start serving. `upkeep` is None on a controller-only node."""
         if self._endpoint is None:
             return
-        from odradek.base.prometheus import at_hand, exposition
+        from odradek.base.prometheus import at_hand
         from odradek.broker.metrics.disks import space_families
         from odradek.broker.metrics.process import ProcessMetrics
         from odradek.broker.metrics.quorum import QuorumMetrics
@@ -96,7 +96,7 @@ class NodeMetrics:
         self._sources.append(at_hand(lambda: self_balancing_families(balancing())))
         if upkeep is not None:
             self._add_broker_sources(node, upkeep)
-        await self._endpoint.open(tasks, lambda: exposition(self._sources))
+        await self._endpoint.open(tasks, self._sources)
 
     def add_source(self, source: Callable[[], AsyncIterator[Family]]) -> None:
         self._sources.append(source)

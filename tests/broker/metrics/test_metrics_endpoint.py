@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import gzip
 import json
 import os
 import re
 import socket
 import subprocess
 import sys
+import urllib.error
 import urllib.request
 from collections import Counter
 from collections.abc import Iterator
@@ -402,3 +404,19 @@ def test_flushes_are_counted(node):
     work.close()
 
     assert scraped(node)["kafka_log_logflushstats_logflushrateandtimems_count"][()] == before + 1
+
+
+def test_scraper_can_request_gzip_and_omit_the_series_of_partitions(node: NodeInProcess) -> None:
+    def series(query: str, encoding: str) -> set[str]:
+        request = urllib.request.Request(node.report.metrics_address + query, headers={"Accept-Encoding": encoding})
+        with urllib.request.urlopen(request, timeout=20) as response:
+            assert response.headers["Content-Encoding"] == ("gzip" if encoding == "br, gzip" else None)
+            body = gzip.decompress(response.read()) if encoding == "br, gzip" else response.read()
+        return {line.rpartition(" ")[0] for line in body.decode().splitlines() if '"orders"' in line}
+
+    whole = series("", "gzip;q=0")
+
+    assert series("?partitions=true", "br, gzip") == whole
+    assert series("?partitions=false", "identity") == {name for name in whole if 'partition="' not in name} != whole
+    with pytest.raises(urllib.error.HTTPError, match="400"):
+        series("?partitions=no", "identity")

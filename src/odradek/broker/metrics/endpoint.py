@@ -2,6 +2,9 @@
 
 Each connection serves one request, which is limited in size and time. Scrapes share the event loop with Kafka clients, so at most
 `SCRAPES_MAX` run concurrently and the others get 503.
+
+A partition has 13 series, so a large node's text has tens of megabytes. It is compressed if the scraper accepts gzip, as Prometheus does,
+and `/metrics?partitions=false` omits those series.
 """
 
 from __future__ import annotations
@@ -9,12 +12,14 @@ from __future__ import annotations
 import asyncio
 import logging
 import socket
-from collections.abc import AsyncIterator, Callable, Mapping
+import zlib
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from http import HTTPStatus
-from typing import Final, final
+from typing import Final, NamedTuple, final
+from urllib.parse import parse_qs
 
 from odradek.base.errors import StartRefused
-from odradek.base.prometheus import CONTENT_TYPE
+from odradek.base.prometheus import CONTENT_TYPE, Family, exposition
 from odradek.broker.background import Tasks
 from odradek.broker.metrics.address import MetricsAddress
 from odradek.net.loopback import EVERY_ADDRESS
@@ -30,8 +35,19 @@ CONNECTIONS_MAX: Final = 16
 # The timeout for a peer that sends nothing or does not read the response.
 EXCHANGE_S_MAX: Final = 30.0
 HEAD_BYTES_MAX: Final = 8 << 10
+_GZIP_WINDOW_BITS: Final = 16 + zlib.MAX_WBITS
 
-Text = Callable[[], AsyncIterator[bytes]]
+Sources = Sequence[Callable[[], AsyncIterator[Family]]]
+
+
+class _Request(NamedTuple):
+    """`path` is empty unless the status is OK."""
+
+    status: HTTPStatus
+    path: str = ""
+    has_body: bool = True
+    has_partitions: bool = True
+    is_compressed: bool = False
 
 
 @final
@@ -63,8 +79,10 @@ class MetricsEndpoint:
         host = f"[{self._host}]" if ":" in self._host else self._host
         return f"http://{host}:{self._socket.getsockname()[1]}{PATH}"
 
-    async def open(self, tasks: Tasks, text: Text | None = None, probes: Mapping[str, Callable[[], str | None]] | None = None) -> None:
-        """Start serving, in tasks owned by `tasks`. `text` yields the metrics, and `probes` are served next to them."""
+    async def open(
+        self, tasks: Tasks, sources: Sources | None = None, probes: Mapping[str, Callable[[], str | None]] | None = None
+    ) -> None:
+        """Start serving, in tasks owned by `tasks`. `sources` yield the metrics, and `probes` are served next to them."""
         self._probes = probes or self._probes
 
         def begin(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -74,7 +92,7 @@ class MetricsEndpoint:
             if self._is_closed or len(self._exchanges) >= CONNECTIONS_MAX:
                 writer.transport.abort()
                 return
-            exchange = tasks.create_task(self._exchange(reader, writer, text), name="metrics")
+            exchange = tasks.create_task(self._exchange(reader, writer, sources), name="metrics")
             self._exchanges[exchange] = writer
             exchange.add_done_callback(lambda ended: self._exchanges.pop(ended, None))
 
@@ -93,21 +111,24 @@ class MetricsEndpoint:
             # A task cancelled before its first step would not close its connection.
             writer.transport.abort()
 
-    async def _exchange(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, text: Text | None) -> None:
+    async def _exchange(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, sources: Sources | None) -> None:
         try:
             async with asyncio.timeout(EXCHANGE_S_MAX):
-                status, path, has_body = await self._read_request(reader, has_metrics=text is not None)
+                status, path, has_body, has_partitions, is_compressed = await self._read_request(reader, has_metrics=sources is not None)
                 failure = self._probes[path]() if path in self._probes else None
-                writer.write(_head(status if failure is None else HTTPStatus.SERVICE_UNAVAILABLE))
+                writer.write(_head(status if failure is None else HTTPStatus.SERVICE_UNAVAILABLE, is_compressed=is_compressed))
                 if status is HTTPStatus.FORBIDDEN:
                     writer.write(b"Forbidden; a browser must open this page directly, by IP address or by this machine's name\n")
                 elif status is not HTTPStatus.OK:
-                    hint = f"the probes are {' and '.join(self._probes)}" if text is None else f"metrics are at {PATH}"
+                    hint = f"the probes are {' and '.join(self._probes)}" if sources is None else f"metrics are at {PATH}"
+                    if status is HTTPStatus.BAD_REQUEST and sources is not None:
+                        hint += ", with an optional partitions=true or partitions=false"
                     writer.write(f"{status.phrase}; {hint}\n".encode())
                 elif has_body and path in self._probes:
                     writer.write(f"{failure or 'ok'}\n".encode())
-                elif has_body and text is not None:
-                    async for piece in text():
+                elif has_body and sources is not None:
+                    text = exposition(sources, has_partitions=has_partitions)
+                    async for piece in _compressed(text) if is_compressed else text:
                         writer.write(piece)
                         await writer.drain()
             # The transport flushes its buffer before it closes.
@@ -116,33 +137,37 @@ class MetricsEndpoint:
             log.debug("client did not read the metrics response", extra={"reason": str(error) or type(error).__name__})
             writer.transport.abort()
 
-    async def _read_request(self, reader: asyncio.StreamReader, *, has_metrics: bool) -> tuple[HTTPStatus, str, bool]:
-        """Read the request, and return the response status, the path of a valid request, and whether to send a body."""
+    async def _read_request(self, reader: asyncio.StreamReader, *, has_metrics: bool) -> _Request:
         try:
             head = await reader.readuntil(b"\r\n\r\n")
         except asyncio.LimitOverrunError:
-            return HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE, "", True
+            return _Request(HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE)
         except asyncio.IncompleteReadError:
-            return HTTPStatus.BAD_REQUEST, "", True
+            return _Request(HTTPStatus.BAD_REQUEST)
         method, _, rest = head.split(b"\r\n", 1)[0].decode("latin-1").partition(" ")
         target, _, version = rest.partition(" ")
         if not version.startswith("HTTP/1."):
-            return HTTPStatus.BAD_REQUEST, "", True
+            return _Request(HTTPStatus.BAD_REQUEST)
         if method not in ("GET", "HEAD"):
-            return HTTPStatus.METHOD_NOT_ALLOWED, "", True
-        if self._is_from_another_site(head):
-            return HTTPStatus.FORBIDDEN, "", True
-        path = target.partition("?")[0]
-        if path not in self._probes and not (has_metrics and path == PATH):
-            return HTTPStatus.NOT_FOUND, "", True
-        if path == PATH and len(self._exchanges) > SCRAPES_MAX:
-            return HTTPStatus.SERVICE_UNAVAILABLE, "", True
-        return HTTPStatus.OK, path, method == "GET"
-
-    def _is_from_another_site(self, head: bytes) -> bool:
-        """Scrapers may use any host name. A browser that uses an unknown one may be a victim of DNS rebinding."""
+            return _Request(HTTPStatus.METHOD_NOT_ALLOWED)
         lines = (line.partition(":") for line in head.decode("latin-1").split("\r\n")[1:])
         headers = {name.lower(): text.strip() for name, _, text in lines}
+        if self._is_from_another_site(headers):
+            return _Request(HTTPStatus.FORBIDDEN)
+        path, _, query = target.partition("?")
+        if path not in self._probes and not (has_metrics and path == PATH):
+            return _Request(HTTPStatus.NOT_FOUND)
+        if path == PATH and len(self._exchanges) > SCRAPES_MAX:
+            return _Request(HTTPStatus.SERVICE_UNAVAILABLE)
+        if path != PATH:
+            return _Request(HTTPStatus.OK, path, method == "GET")
+        partitions = parse_qs(query).get("partitions", ["true"])
+        if partitions not in (["true"], ["false"]):
+            return _Request(HTTPStatus.BAD_REQUEST)
+        return _Request(HTTPStatus.OK, path, method == "GET", partitions == ["true"], _accepts_gzip(headers.get("accept-encoding", "")))
+
+    def _is_from_another_site(self, headers: Mapping[str, str]) -> bool:
+        """Scrapers may use any host name. A browser that uses an unknown one may be a victim of DNS rebinding."""
         if is_from_browser(headers) and not is_allowed_host(headers.get("host", ""), (self._host.lower(), socket.gethostname().lower())):
             return True
         return is_cross_origin(headers, is_link=headers.get("sec-fetch-dest") == "document")
@@ -159,11 +184,26 @@ def _listen(address: MetricsAddress) -> socket.socket:
     return socket.create_server(where[:2], family=family)
 
 
-def _head(status: HTTPStatus) -> bytes:
+def _accepts_gzip(accept_encoding: str) -> bool:
+    """A quality of 0 rejects an encoding (RFC 9110, 12.5.3)."""
+    choices = (choice.partition(";q=") for choice in accept_encoding.lower().replace(" ", "").split(","))
+    return any(name == "gzip" and (not quality or quality.strip("0.")) for name, _, quality in choices)
+
+
+async def _compressed(pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+    compressor = zlib.compressobj(zlib.Z_BEST_SPEED, wbits=_GZIP_WINDOW_BITS)
+    async for piece in pieces:
+        if output := compressor.compress(piece):
+            yield output
+    yield compressor.flush()
+
+
+def _head(status: HTTPStatus, *, is_compressed: bool) -> bytes:
     lines = [
         f"HTTP/1.1 {status.value} {status.phrase}",
         f"Content-Type: {CONTENT_TYPE}",
         "Connection: close",
+        *(["Content-Encoding: gzip"] if is_compressed else []),
         *(["Allow: GET, HEAD"] if status is HTTPStatus.METHOD_NOT_ALLOWED else []),
     ]
     return ("\r\n".join(lines) + "\r\n\r\n").encode("latin-1")

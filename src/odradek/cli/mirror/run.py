@@ -49,7 +49,7 @@ def run(options: argparse.Namespace) -> int:
 async def _mirror(plan: MirrorPlan, address: MetricsAddress | None) -> None:
     """Raises Fenced if another mirror process takes over a flow."""
     from odradek.base.periodic_collection import periodic_collection
-    from odradek.base.prometheus import at_hand, exposition
+    from odradek.base.prometheus import at_hand
     from odradek.broker.metrics.endpoint import MetricsEndpoint
     from odradek.mirror.metrics import families, problems
     from odradek.mirror.running import run_plan
@@ -58,7 +58,7 @@ async def _mirror(plan: MirrorPlan, address: MetricsAddress | None) -> None:
     endpoint = None if address is None else MetricsEndpoint(address)
     if endpoint is not None:
         probes = {"/livez": lambda: None, "/readyz": lambda: "\n".join(problems(metrics)) or None}
-        await endpoint.open(asyncio.get_running_loop(), lambda: exposition([at_hand(lambda: families(metrics))]), probes)
+        await endpoint.open(asyncio.get_running_loop(), [at_hand(lambda: families(metrics))], probes)
     mirroring = asyncio.create_task(run_plan(plan, metrics))
     is_stopped = _stopped_by_signal(mirroring.cancel)
     served = "" if endpoint is None else f"   metrics: {endpoint.url}"
