@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from array import array
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Final, final
@@ -17,6 +18,35 @@ STEP_MS_MIN: Final = 2_000
 GAP_MS_MAX: Final = 180_000
 # Groups commit only every few seconds, so their rates are averages over this time.
 GROUP_RATE_MS: Final = 60_000
+
+
+@final
+class Lags(Mapping[str, int]):
+    """The lags of one point. Abandoned groups stay for a week, so the points share their names, and their numbers while those are equal."""
+
+    def __init__(self, lags: Mapping[str, int], previous: Mapping[str, int]) -> None:
+        self._indexes: dict[str, int]
+        self._numbers: array[int]
+        shared = previous._indexes if isinstance(previous, Lags) else {}
+        # A few groups appear and disappear all the time. New names are appended, so the indexes stay valid for the earlier points.
+        self._indexes = shared if len(shared) <= 2 * len(lags) else {}
+        for name in lags:
+            self._indexes.setdefault(name, len(self._indexes))
+        self._numbers = array("q", [lags.get(name, 0) for name in self._indexes])
+        if isinstance(previous, Lags) and previous._numbers == self._numbers:
+            self._numbers = previous._numbers
+
+    def __getitem__(self, name: str) -> int:
+        index = self._indexes[name]
+        if index >= len(self._numbers) or not self._numbers[index]:
+            raise KeyError(name)
+        return self._numbers[index]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter([name for name, lag in zip(self._indexes, self._numbers, strict=False) if lag])
+
+    def __len__(self) -> int:
+        return len(self._numbers) - self._numbers.count(0)
 
 
 @final
@@ -61,11 +91,11 @@ class History:
         elif sample.time_ms - previous.time_ms < STEP_MS_MIN:
             return
         else:
-            self.points.append(_point(previous, sample))
+            self.points.append(_point(previous, sample, self.points[-1].lag_by_group if self.points else {}))
         self._previous = sample
 
 
-def _point(before: Sample, now: Sample) -> Point:
+def _point(before: Sample, now: Sample, earlier_lags: Mapping[str, int]) -> Point:
     """Only partitions and groups in both samples count, so a broker that returns does not look like a burst of records."""
     seconds = (now.time_ms - before.time_ms) / 1_000
     rates: dict[str, float] = {}
@@ -81,4 +111,4 @@ def _point(before: Sample, now: Sample) -> Point:
     }
     lags = {name: lag for name, group in now.groups.items() if (lag := group.lag)}
     produced = sum(rate for name, rate in rates.items() if not now.cluster.topics[name].is_internal)
-    return Point(now.time_ms, produced, sum(consumed.values()) / seconds, sum(lags.values()), rates, lags, consumed)
+    return Point(now.time_ms, produced, sum(consumed.values()) / seconds, sum(lags.values()), rates, Lags(lags, earlier_lags), consumed)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import time
 from contextlib import suppress
 from typing import Final, Self, final
@@ -26,12 +27,14 @@ INTERVAL_PER_COST: Final = 20
 CHEAP_S: Final = 0.1
 # Sampling pauses when no page has used the samples for this long.
 IDLE_S: Final = 900.0
+# A monitor that samples even then does so at this interval. It must be shorter than a gap in the history.
+UNUSED_INTERVAL_S: Final = 120.0
 ROLE_WAIT_S_MAX: Final = 2.0
 
 
 @final
 class Monitor:
-    """Samples during an `async with` block. With `is_always_sampled`, it also samples while no page is open."""
+    """Samples during an `async with` block. With `is_always_sampled`, it keeps sampling rarely while no page is open."""
 
     def __init__(self, admin: AdminClient, *, is_always_sampled: bool) -> None:
         self.history = History()
@@ -39,7 +42,8 @@ class Monitor:
         self._is_always_sampled = is_always_sampled
         self._latest: Sample | ClientError | None = None
         self._taken_s = self._listed_s = self._changed_s = self._cost_s = 0.0
-        self._used_s = time.monotonic()
+        # A monitor that is always sampled starts with the server, and any other for a user's page.
+        self._used_s = -math.inf if is_always_sampled else time.monotonic()
         self._applications: set[str] = set()
         self._reports_role = True
         self._sampling: asyncio.Task[None] | None = None
@@ -88,12 +92,17 @@ class Monitor:
 
     async def _run(self) -> None:
         while True:
-            if self._is_always_sampled or time.monotonic() - self._used_s < IDLE_S:
+            if self._is_due(time.monotonic()):
                 try:
                     await self._refresh()
                 except Exception:
                     log.exception("sampling the cluster failed; retrying at the next interval")
             await asyncio.sleep(self.interval_s)
+
+    def _is_due(self, now_s: float) -> bool:
+        if now_s - self._used_s < IDLE_S:
+            return True
+        return self._is_always_sampled and (not isinstance(self._latest, Sample) or now_s - self._taken_s >= UNUSED_INTERVAL_S)
 
     async def _refresh(self) -> None:
         """Concurrent callers share one sample."""
