@@ -23,6 +23,7 @@ from odradek.client.runtime.loop_time import monotonic_ms
 from odradek.client.services.cluster_role import ClusterRole
 from odradek.client.services.core.progress import STALL_S, PartPositions
 from odradek.client.services.health import ServiceHealth
+from odradek.client.services.state_topics import compact_often
 from odradek.mirror.access_keeping import AccessKeeping
 from odradek.mirror.announcing import Announcing
 from odradek.mirror.copying import Copying
@@ -162,6 +163,7 @@ class FlowRun:
             await self._wait_until_resumed(failovers)
             fence_count = failovers.fence_count
             await ready_internal(target, [flow.places_topic, flow.runs_topic])
+            await compact_often(target, [flow.places_topic, flow.runs_topic], log=log)
             # Only the metrics use the IDs, so a cluster that cannot be described is still mirrored.
             with suppress(ClientError):
                 self.metrics.cluster_ids = (await source.describe_cluster()).cluster_id, (await target.describe_cluster()).cluster_id

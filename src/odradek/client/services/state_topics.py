@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final, Self, final
@@ -35,6 +35,9 @@ from odradek.client.producer.producer import Producer
 POLICY: Final = "cleanup.policy"
 COMPACT: Final = "compact"
 REPLICAS_WANTED: Final = 3
+# Compaction skips the active segment, and a start replays every record in it. By default, that is a week of them.
+SEGMENT_MS: Final = 1_800_000
+_SEGMENT_SETTING: Final = "segment.ms"
 RECORDS_AT_ONCE: Final = 2_000
 # The producer and consumer settings for state topics.
 WRITING: Final = {"acks": "all", "linger.ms": "0", "delivery.timeout.ms": "30000"}
@@ -79,6 +82,24 @@ async def prepared(admin: AdminClient, plan: TopicPlan, *, holds: str, log: logg
         return await _checked(admin, plan, holds)
     await _partition_count(admin, plan.name)
     return plan.partitions
+
+
+async def compact_often(admin: AdminClient, names: Collection[str], *, log: logging.Logger) -> None:
+    """Lower the `segment.ms` of topics whose keys are rewritten constantly, unless an operator has set it on the topic.
+
+    It is not set at creation, because a cluster's policy or ACLs may reject it, and the topic works without it.
+    """
+    try:
+        settings = (await admin.topic_settings(names, [_SEGMENT_SETTING])).all()
+        current = {name: setting for name, by_name in settings.items() if (setting := by_name.get(_SEGMENT_SETTING)) is not None}
+        slow = [name for name, setting in current.items() if not setting.is_own and int(setting.value or 0) > SEGMENT_MS]
+        if slow:
+            (await admin.alter_topic_settings(slow, {_SEGMENT_SETTING: str(SEGMENT_MS)})).all()
+    except ClientError as error:
+        log.info(
+            "state topics are compacted rarely, which slows a start; lower their segment.ms",
+            extra={"topics": ", ".join(names), "reason": str(error)},
+        )
 
 
 async def _partition_count(admin: AdminClient, name: str) -> int:

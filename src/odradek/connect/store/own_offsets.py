@@ -7,6 +7,7 @@ stopping task also writes its offsets to the workers' topic, so that the setting
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Mapping, Sequence
 from typing import Final, final
 
@@ -21,12 +22,15 @@ from odradek.client.history.checking import check_positions
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.history.core.position import LogPosition
 from odradek.client.producer.producer import Producer
+from odradek.client.services.state_topics import compact_often
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.core.configs import Written
 from odradek.connect.core.source_offsets import Fields, SourceOffsets
 from odradek.connect.core.worker_settings import WorkerSettings
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.store.errors import StoreFailed
+
+log = logging.getLogger("odradek.connect")
 
 OWN_TOPIC: Final = "offsets.storage.topic"
 TIMEOUT_S: Final = 30.0
@@ -94,6 +98,8 @@ class OwnOffsets:
         except Refused as error:
             if error.code != ErrorCode.TOPIC_ALREADY_EXISTS:
                 raise
+        else:
+            await compact_often(admin, [self.topic], log=log)
 
     async def write(self, records: Sequence[Written]) -> None:
         """Raises StoreFailed if any record is not acknowledged, and ConnectError if the topic was rewound."""

@@ -19,7 +19,7 @@ from odradek.client.consumer.consumer import Consumer
 from odradek.client.errors import ClientError
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.producer.producer import Producer
-from odradek.client.services.state_topics import READING, WRITING, StateTopics, TopicPlan, prepared
+from odradek.client.services.state_topics import READING, WRITING, StateTopics, TopicPlan, compact_often, prepared
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.core.configs import Written
 from odradek.connect.store.errors import StoreFailed
@@ -49,6 +49,7 @@ class TopicStore:
                 for plan in self._topics.values()
                 for index in range(await prepared(admin, plan, holds="connectors", log=log))
             ]
+            await compact_often(admin, [plan.name for kind, plan in self._topics.items() if kind is not Kind.CONFIG], log=log)
         self._shared = StateTopics(
             Producer(settings=self._client.producer(WRITING)),
             Consumer(settings=self._client.consumer({**READING, "isolation.level": "read_committed"})),
