@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Collection
-from functools import lru_cache
 from typing import Any, Final, TypeAlias, final
 
+from odradek.base.cache_eviction import memoize
 from odradek.changes.column_types import connect_type
 from odradek.values.model import ANY, Type
 
@@ -90,7 +90,7 @@ def _has_envelope(value: dict[str, Any]) -> bool:
     return (schema := value["schema"]) is None or (isinstance(schema, dict) and ("type" in schema or "fields" in schema))
 
 
-@lru_cache(SCHEMAS_CACHED)
+@memoize(SCHEMAS_CACHED)
 def _parsed_type(schema: str) -> Type:
     """An invalid schema counts as none."""
     try:

@@ -9,9 +9,9 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from functools import lru_cache
 from typing import Any, Final, final
 
+from odradek.base.cache_eviction import memoize
 from odradek.changes.channels import REPAIR_HEADER
 from odradek.changes.column_types import connect_name, type_label
 from odradek.changes.envelopes import DELETE, ROW_OPERATIONS, SCHEMAS_CACHED, Part, field_type, operation_of
@@ -112,7 +112,7 @@ def _declared_operation(event: object) -> str | None:
     return None if (operation := event.get("op")) in ROW_OPERATIONS and not isinstance(event.get("after"), dict) else operation
 
 
-@lru_cache(SCHEMAS_CACHED)
+@memoize(SCHEMAS_CACHED)
 def _described(event: Type, key: tuple[str, ...], untyped: tuple[str, ...]) -> tuple[Type, TableVersion]:
     row = Type("struct", fields=[Field(name, ANY) for name in sorted(untyped)]) if untyped else field_type(event, "after")
     columns = tuple(SourceColumn(one.name, type_label(one.type), _is_filled(one), one.type.is_nullable) for one in row.fields)

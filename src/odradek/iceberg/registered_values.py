@@ -12,13 +12,14 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import cached_property, lru_cache, partial, reduce
+from functools import cached_property, partial, reduce
 from typing import Any, Final, TypeAlias, TypeVar, final
 from uuid import UUID
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from odradek.base.cache_eviction import memoized
 from odradek.base.dependency_errors import DependencyUnavailable, dependency_failure
 from odradek.changes.envelopes import row_type
 from odradek.iceberg.event_columns import stored_row, text_columns_of
@@ -64,7 +65,7 @@ class RegisteredValues:
         # Whether JSON was rendered for a schema with decimals, times, UUIDs or bytes.
         self.has_rendered_types = False
         self._registry, self._subjects = registry, RegistrySubjects(registry)
-        self._reader = lru_cache(READERS_MAX)(self._new_reader)
+        self._reader = memoized(self._new_reader, READERS_MAX)
 
     @cached_property
     def exact(self) -> RegisteredValues:

@@ -10,6 +10,7 @@ import logging
 from collections.abc import Sequence
 from typing import Final, NamedTuple, final
 
+from odradek.base.cache_eviction import make_room
 from odradek.base.error_codes import ErrorCode
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
@@ -86,8 +87,7 @@ class SchemaGuard:
                 return _conflict(entry, other)
             valid_s = _MISSING_S
             self._report_missing(topic, entry)
-        if len(self._accepted_until_s) >= _USES_REMEMBERED_MAX:
-            self._accepted_until_s.clear()
+        make_room(self._accepted_until_s, _USES_REMEMBERED_MAX)
         self._accepted_until_s[topic, use] = fetched_s + valid_s
         return None
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Final, Protocol, final
 
+from odradek.base.cache_eviction import make_room
 from odradek.registry.core.refusal import Code, Refusal, invalid_schema
 from odradek.registry.core.schema_version import Content
 from odradek.schema.compatibility import CompatibilityLevel, EarlierSchema, incompatibilities
@@ -32,9 +32,9 @@ class SchemaReader:
     def __init__(self, parse: Parse, work: TimedWork) -> None:
         self._parse = parse
         self._work = work
-        self._known: OrderedDict[tuple[str, str, tuple[tuple[str, str], ...], bool], ParsedSchema] = OrderedDict()
+        self._known: dict[tuple[str, str, tuple[tuple[str, str], ...], bool], ParsedSchema] = {}
         # By object id. An entry holds its schema, so that the id is not reused.
-        self._lookup_keys: OrderedDict[int, tuple[ParsedSchema, str]] = OrderedDict()
+        self._lookup_keys: dict[int, tuple[ParsedSchema, str]] = {}
 
     async def read(self, content: Content, texts: Mapping[str, str], *, is_new: bool) -> ParsedSchema:
         """Parse a schema with its references.
@@ -58,10 +58,8 @@ class SchemaReader:
                 raise invalid_schema("it is nested too deeply") from error
             except WorkTookTooLong as error:
                 raise invalid_schema(f"parsing it took longer than {self._work.timeout_s:g} s") from error
-        self._known[key] = known
-        self._known.move_to_end(key)
-        if len(self._known) > REMEMBERED_MAX:
-            self._known.popitem(last=False)
+            make_room(self._known, REMEMBERED_MAX)
+            self._known[key] = known
         return known
 
     async def lookup_key(self, schema: ParsedSchema) -> str:
@@ -69,11 +67,11 @@ class SchemaReader:
         known = self._lookup_keys.get(id(schema))
         if known is None:
             try:
-                known = self._lookup_keys[id(schema)] = schema, await self._work.run(partial(lookup_key, schema))
+                known = schema, await self._work.run(partial(lookup_key, schema))
             except WorkTookTooLong as error:
                 raise invalid_schema(f"looking it up took longer than {self._work.timeout_s:g} s") from error
-            if len(self._lookup_keys) > REMEMBERED_MAX:
-                self._lookup_keys.popitem(last=False)
+            make_room(self._lookup_keys, REMEMBERED_MAX)
+            self._lookup_keys[id(schema)] = known
         return known[1]
 
     async def differences(self, new: ParsedSchema, old: ParsedSchema, level: CompatibilityLevel) -> Sequence[Difference]:

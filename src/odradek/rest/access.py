@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final, final
 
+from odradek.base.cache_eviction import make_room
 from odradek.rest import callers
 from odradek.web.access.access import Access
 from odradek.web.access.audit import Audit
@@ -25,8 +26,7 @@ class ProxyUser(Caller):
         """Record a change, unless the same request from this address was recorded recently."""
         recorded, key, now_s = self.clients.audited_s, (self.address, self.request), self.clients.now_s()
         if key not in recorded or now_s - recorded[key] >= REPEATED_CHANGE_S:
-            if len(recorded) >= CHANGES_KEPT_MAX:
-                recorded.clear()
+            make_room(recorded, CHANGES_KEPT_MAX)
             recorded[key] = now_s
             self.audit(operation, resource, name)
 

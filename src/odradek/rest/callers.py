@@ -12,6 +12,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Final, Protocol, final
 
+from odradek.base.cache_eviction import make_room
 from odradek.base.error_codes import ErrorCode
 from odradek.client import Admin, Consumer, Producer
 from odradek.client.connection.core.cluster import TopicDescription
@@ -104,8 +105,7 @@ class Caller:
         if is_fresh or self.now_s() >= until_s:
             may_create = self.settings.producer.get("allow.auto.create.topics", "").strip().lower() != "false"
             count = len((await self.topic(name, may_create=may_create)).partitions)
-            if len(self._partition_counts) >= TOPICS_CACHED_MAX:
-                self._partition_counts.clear()
+            make_room(self._partition_counts, TOPICS_CACHED_MAX)
             self._partition_counts[name] = count, self.now_s() + TOPIC_CACHE_S
         return count
 

@@ -13,6 +13,7 @@ from math import isinf
 from typing import Final, NamedTuple, TypeVar, final
 
 from odradek.base import long_numbers
+from odradek.base.cache_eviction import make_room
 from odradek.base.errors import OdradekError
 from odradek.client.serialization import WouldWait, without_waiting
 from odradek.config.client.registry_settings import ODRADEK_OWNER
@@ -134,8 +135,7 @@ class Schemas:
             return None
         if (writer := self._writers.get(key := (choice, latest, is_plain, message))) is None:
             writer = await in_thread(partial(self._new_writer, *key))
-            if len(self._writers) >= CACHED_MAX:
-                del self._writers[next(iter(self._writers))]
+            make_room(self._writers, CACHED_MAX)
             self._writers[key] = writer
         return writer
 
@@ -148,8 +148,7 @@ class Schemas:
     async def _latest_of(self, choice: Choice) -> RegisteredSchema | None:
         lookup = self._latest.get(choice)
         if lookup is None or (lookup.done() and not self._lookup_rate.wait_s(str(choice), self._now_s())):
-            if len(self._latest) >= CACHED_MAX:
-                self._latest.clear()
+            make_room(self._latest, CACHED_MAX)
             lookup = self._latest[choice] = in_thread(lambda: latest_schema(self.registry, self._subject(choice)))
         return await asyncio.shield(lookup)
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Final, final
 
+from odradek.base.cache_eviction import make_room
 from odradek.security.acl import AclOperation, ResourceKind
 
 # The most denials and administrative changes per second.
@@ -63,7 +64,6 @@ class AuditChoice:
             return False
         self._counts[is_ordinary] += 1
         if is_sampled:
-            if len(self._written_ms) >= REMEMBERED_MAX:
-                self._written_ms.clear()
+            make_room(self._written_ms, REMEMBERED_MAX)
             self._written_ms[action] = now_ms
         return True

@@ -13,6 +13,7 @@ from collections import deque
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple, final
 
+from odradek.base.cache_eviction import make_room
 from odradek.security.quota_keys import CLIENT_ID, CONNECTION_CREATION_RATE, IP, USER
 
 # A quota entity as pairs of type and name. None is the default entity.
@@ -135,8 +136,7 @@ class LimitTable:
         if client in self._resolved:
             return self._resolved[client]
         limit = self._resolve(user, client_id)
-        if len(self._resolved) >= RESOLVED_MAX:
-            self._resolved.clear()
+        make_room(self._resolved, RESOLVED_MAX)
         if len(user) + len(client_id) <= RESOLVED_LENGTH_MAX:
             self._resolved[client] = limit
         return limit

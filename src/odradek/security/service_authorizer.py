@@ -7,9 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
-from functools import cached_property, lru_cache
+from functools import cached_property
 from typing import Final, final
 
+from odradek.base.cache_eviction import memoized
 from odradek.security.acl import WILDCARD, Acl, AclOperation, PatternType, Permission, ResourceKind
 from odradek.security.authorizer import EVERYBODY, Authorizer
 
@@ -28,7 +29,7 @@ class ServiceAuthorizer:
         applicable = (one for one in self.acls if one.host == WILDCARD or one.permission is Permission.DENY)
         self._authorizer = Authorizer(one if one.host == WILDCARD else replace(one, host=WILDCARD) for one in applicable)
         self._grantees = {one.principal for one in self.acls if one.permission is Permission.ALLOW}
-        self._cached = lru_cache(DECISIONS_MAX)(self._decide)
+        self._cached = memoized(self._decide, DECISIONS_MAX)
 
     def allows(self, principal: str, operation: AclOperation, kind: ResourceKind | None, name: str) -> bool:
         """The kind None is a subject of the schema registry."""

@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable, Hashable
 from typing import Generic, TypeVar, final
 
+from odradek.base.cache_eviction import make_room
 from odradek.client.serialization import check_may_wait
 
 Key = TypeVar("Key", bound=Hashable)
@@ -15,7 +16,7 @@ Value = TypeVar("Value")
 
 @final
 class BoundedCache(Generic[Key, Value]):
-    """A cache hit takes no lock. The oldest entry is evicted at `count_max` entries. Failures are not cached."""
+    """A cache hit takes no lock. It holds at most `count_max` entries. Failures are not cached."""
 
     def __init__(self, count_max: int, *, age_s_max: float | None = None, now_s: Callable[[], float] = time.monotonic) -> None:
         self._count_max = count_max
@@ -38,8 +39,7 @@ class BoundedCache(Generic[Key, Value]):
             if entry is None or not self._is_fresh(entry):
                 entry = load(), self._now_s()
                 self._entries.pop(key, None)
-                while len(self._entries) >= self._count_max:
-                    del self._entries[next(iter(self._entries))]
+                make_room(self._entries, self._count_max)
                 self._entries[key] = entry
             return entry[0]
         finally:

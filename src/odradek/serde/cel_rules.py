@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from decimal import Decimal
-from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final
 
+from odradek.base.cache_eviction import memoize
 from odradek.serde.errors import MissingLibrary
 from odradek.serde.losses import report_loss
 
@@ -63,7 +63,7 @@ def _parts(text: str) -> tuple[str, bool, str]:
     return "", False, text
 
 
-@lru_cache(PROGRAMS_MAX)
+@memoize(PROGRAMS_MAX)
 def _program(text: str) -> Program:
     try:
         import cel

@@ -5,9 +5,10 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from functools import lru_cache, partial
+from functools import partial
 from typing import Any, Final, Protocol, final
 
+from odradek.base.cache_eviction import memoized
 from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.bounded_cache import BoundedCache
 from odradek.serde.errors import SerdeError, is_about_schema, refusal_error
@@ -79,7 +80,7 @@ class Evolution:
     ) -> None:
         self._subjects, self._topic, self._part = subjects, topic, "key" if is_key else "value"
         self._columns, self._pinned = columns, pinned
-        self._opened = lru_cache(VERSIONS_MAX)(partial(_opened, subjects))
+        self._opened = memoized(partial(_opened, subjects), VERSIONS_MAX)
 
     def resolved(self, writer: Codec) -> Decoding:
         """Raises RegistryError."""

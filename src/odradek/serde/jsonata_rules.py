@@ -5,9 +5,9 @@ street}])`.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final
 
+from odradek.base.cache_eviction import memoize
 from odradek.serde.errors import MissingLibrary
 
 if TYPE_CHECKING:
@@ -23,7 +23,7 @@ def carried_out(rule: Mapping[str, Any], value: Any) -> Any:
     return _expression(str(rule.get("expr") or "")).evaluate(value, {})
 
 
-@lru_cache(EXPRESSIONS_MAX)
+@memoize(EXPRESSIONS_MAX)
 def _expression(text: str) -> Jsonata:
     try:
         import jsonata

@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, final
 
+from odradek.base.cache_eviction import make_room
 from odradek.base.identifiers import Uuid
 from odradek.protocol.apis import API_BY_KEY
 from odradek.security.acl import CLUSTER_NAME, Acl, AclOperation, ResourceKind
@@ -232,8 +233,7 @@ class Access:
             return verdict
         verdict = self._authorizer.verdict(identity.principal, identity.host, operation, resource, name)
         if verdict.is_allowed and self._is_worth_caching(resource, name):
-            if len(self._verdicts) >= VERDICTS_MAX:
-                self._verdicts.clear()
+            make_room(self._verdicts, VERDICTS_MAX)
             self._verdicts[key] = verdict
         return verdict
 

@@ -7,6 +7,7 @@ import secrets
 from collections.abc import Callable, Mapping
 from typing import Final, final
 
+from odradek.base.cache_eviction import make_room
 from odradek.broker.authentication.accepted_secrets import AcceptedSecrets
 from odradek.config.broker.table import DELEGATION_TOKEN_SECRET_KEY
 from odradek.config.settings import Settings
@@ -58,8 +59,7 @@ class KnownTokens:
     def _credential(self, mechanism: str, secret_key: str, token_id: str) -> ScramCredential:
         key = (mechanism, secret_key, token_id)
         if key not in self._credentials:
-            if len(self._credentials) >= CREDENTIALS_MAX:
-                self._credentials.clear()
+            make_room(self._credentials, CREDENTIALS_MAX)
             salt = hmac.digest(self._salt_key, token_id.encode(), "sha256")[:SALT_SIZE]
             self._credentials[key] = token_credential(mechanism, secret_key, token_id, salt)
         return self._credentials[key]

@@ -13,6 +13,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import NamedTuple
 
+from odradek.base.cache_eviction import make_room
 from odradek.base.errors import SettingError
 from odradek.config.broker import group_settings as broker_group
 from odradek.config.broker import share_group_settings as broker_share
@@ -132,8 +133,7 @@ def effective_group_values(overrides: Mapping[str, str], broker: Settings) -> Se
     key = tuple(overrides.items())
     cached = _effective.get(key)
     if cached is None or cached[0] is not broker:
-        if len(_effective) >= EFFECTIVE_VALUES_CACHED_MAX:
-            _effective.clear()
+        make_room(_effective, EFFECTIVE_VALUES_CACHED_MAX)
         cached = _effective[key] = (broker, group_values(_clamped(overrides, broker), broker))
     return cached[1]
 

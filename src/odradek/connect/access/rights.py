@@ -6,9 +6,9 @@ A configuration names some topics. Tasks report the others before they use them.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
-from functools import lru_cache
 from typing import Final, NamedTuple, final
 
+from odradek.base.cache_eviction import memoized
 from odradek.base.error_codes import ErrorCode
 from odradek.client.admin.admin import Admin
 from odradek.client.errors import ClientError
@@ -89,7 +89,7 @@ class Rights:
         self.settings = settings
         self.client = client
         self._catalog = catalog
-        self._analysis = lru_cache(CACHED_CONFIGS_MAX)(self._analyze)
+        self._analysis = memoized(self._analyze, CACHED_CONFIGS_MAX)
 
     def owner(self, config: Config) -> Caller:
         return self.access.owner(config.get(OWNER))

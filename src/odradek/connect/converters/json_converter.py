@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import Any, ClassVar, Final, NamedTuple, final
 
 from odradek.base import long_numbers
+from odradek.base.cache_eviction import make_room
 from odradek.connect.converters.json_payload import Change, PayloadRules, reader_of, writer_of
 from odradek.connect.converters.json_schema_text import schema_as_json, schema_in, with_defaults
 from odradek.connect.converters.json_text import document_bytes, json_bytes, parsed_json, with_quoted_floats
@@ -111,8 +112,7 @@ class _Envelopes:
         except DataError:
             return
         if is_whole and beginning.endswith(_PAYLOAD):
-            if len(self._by_beginning) >= self._count_max:
-                del self._by_beginning[next(iter(self._by_beginning))]
+            make_room(self._by_beginning, self._count_max)
             self._by_beginning[beginning] = known
 
 
@@ -199,8 +199,7 @@ class JsonConverter:
             has_floats = _has_floats(schema) or (self._rules.has_numeric_decimals and _has_decimals(schema))
             prefix = b'{"schema":' + json_bytes(content) + b"," + _PAYLOAD
             found = _Writer(schema, prefix, writer_of(schema, self._rules), json_bytes if has_floats else document_bytes)
-            if len(self._written) >= self._settings.schemas_cache_size:
-                del self._written[next(iter(self._written))]
+            make_room(self._written, self._settings.schemas_cache_size)
             self._written[schema] = found
         return found
 

@@ -6,12 +6,13 @@ A source with a catalog completes the unchanged TOAST values of an update itself
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from functools import lru_cache, partial
+from functools import partial
 from hashlib import blake2b
 from itertools import compress
 from operator import attrgetter
 from typing import Any, Final, NoReturn, final
 
+from odradek.base.cache_eviction import memoize
 from odradek.changes.catalog import ROW_KEY, CatalogTable
 from odradek.changes.envelopes import row_type
 from odradek.changes.missing_values import MissingValue
@@ -36,7 +37,7 @@ _PREFIX_BYTES: Final = 5
 _CODECS_CACHED: Final = 512
 
 
-@lru_cache(_CODECS_CACHED)
+@memoize(_CODECS_CACHED)
 def _codec(schema: str) -> Codec:
     """Each change of a table's status needs its schemas again, in every sink of its source."""
     return open_codec(Schema(schema, SchemaType.AVRO), {})

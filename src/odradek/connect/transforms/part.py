@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, ClassVar, Final, NamedTuple, TypeVar
 
+from odradek.base.cache_eviction import make_room
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.nulls import keeps_nulls, null_replacement
 from odradek.connect.data.record import ConnectRecord
@@ -46,8 +47,7 @@ class BySchema(dict[Schema, Made]):
         self._make = make
 
     def __missing__(self, schema: Schema) -> Made:
-        if len(self) >= SCHEMAS_MAX:
-            self.clear()
+        make_room(self, SCHEMAS_MAX)
         made = self[schema] = self._make(schema)
         return made
 

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar, final
 
+from odradek.base.cache_eviction import make_room
 from odradek.base.errors import SettingError
 from odradek.base.java.regex import compile_pattern, expand
 from odradek.base.java.simple_date_format import SimpleDateFormat
@@ -52,8 +53,7 @@ class RegexRouter:
         """Route the record to the renamed topic."""
         renamed = self._names.get(record.topic)
         if renamed is None:
-            if len(self._names) >= 10_000:
-                self._names.clear()
+            make_room(self._names, 10_000)
             renamed = self._names[record.topic] = self._renamed(record.topic)
         return record if renamed == record.topic else record.with_topic(renamed)
 

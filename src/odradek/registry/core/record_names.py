@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import json
 import re
-from functools import lru_cache
 from typing import Final
 
+from odradek.base.cache_eviction import memoize
 from odradek.registry.core.schema_version import SchemaVersion
 from odradek.registry.core.subjects import split
 from odradek.schema.parsed_schema import SchemaType
@@ -33,7 +33,7 @@ def topic_before_record(version: SchemaVersion) -> str | None:
     return None
 
 
-@lru_cache(_CACHED_SCHEMAS_MAX)
+@memoize(_CACHED_SCHEMAS_MAX)
 def _record_names(schema_type: str, text: str) -> tuple[str, ...]:
     """The full names of the types that a serializer can write with a schema."""
     if schema_type == SchemaType.PROTOBUF:

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from concurrent.futures import Executor, Future
 from typing import Final, final
 
+from odradek.base.cache_eviction import make_room
 from odradek.security.sasl.scram_credential import DIGEST_BY_MECHANISM, ITERATIONS_MIN, ScramCredential, credential_of, salted
 
 # Further logins wait for a free slot, until their authentication times out.
@@ -67,8 +68,7 @@ class StoredPasswords:
         return self._pending[-1]
 
     def _remember(self, digest: bytes, credentials: _Credentials) -> None:
-        if len(self._verified) >= VERIFIED_MAX:
-            self._verified.clear()
+        make_room(self._verified, VERIFIED_MAX)
         self._verified[digest] = credentials
 
 

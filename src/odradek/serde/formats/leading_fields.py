@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import json
-from functools import lru_cache
 from typing import Final
 
+from odradek.base.cache_eviction import memoize
 from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.formats.codec import Decoding, open_codec
 from odradek.serde.registered_schema import Schema
@@ -20,7 +20,7 @@ def with_fields_up_to(codec: Decoding, last_field: str) -> Decoding:
     return _shortened(codec.schema.text, last_field) or codec
 
 
-@lru_cache(_CODECS_CACHED)
+@memoize(_CODECS_CACHED)
 def _shortened(schema_text: str, last_field: str) -> Decoding | None:
     schema = json.loads(schema_text)
     names = [field["name"] for field in schema.get("fields", ())] if isinstance(schema, dict) else []

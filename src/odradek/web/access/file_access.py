@@ -10,6 +10,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final, final
 
+from odradek.base.cache_eviction import make_room
 from odradek.base.errors import StartRefused
 from odradek.security.acl import AclOperation, ResourceKind
 from odradek.web.access.access import LOGINS_MAX, Access, parse_authorization, unauthorized
@@ -55,8 +56,7 @@ class FileAccess(Access):
         caller = self.caller(name, users)
         caller.check_login()
         if known is None and users is self.users:
-            if len(self._callers) >= LOGINS_MAX:
-                del self._callers[next(iter(self._callers))]
+            make_room(self._callers, LOGINS_MAX)
             self._callers[_digest(authorization)] = self.caller(name, users)
         return caller
 

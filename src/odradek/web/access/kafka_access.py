@@ -8,6 +8,7 @@ from contextlib import aclosing, asynccontextmanager
 from dataclasses import replace
 from typing import Final, final
 
+from odradek.base.cache_eviction import make_room
 from odradek.base.errors import StartRefused
 from odradek.client import Admin
 from odradek.client.connection.core.address import Address, parse_addresses
@@ -39,7 +40,7 @@ class KafkaAccess(Access):
         self._admin = admin
         self._bootstrap = parse_addresses(client["bootstrap.servers"])
         self.super_users = super_users
-        self._known_owners: set[str] = set()
+        self._known_owners: dict[str, None] = {}
         self.now_s = now_s
         self.acls = AclCopy(admin, now_s)
         self.logins = KafkaLogins(client, self._addresses, self.acls, super_users, now_s)
@@ -67,7 +68,8 @@ class KafkaAccess(Access):
         if owner not in self._known_owners:
             # As at a first login, the user and the ACLs may be newer than the copy.
             await self.acls.read()
-            self._known_owners = {owner, *(self._known_owners if len(self._known_owners) < LOGINS_MAX else ())}
+            make_room(self._known_owners, LOGINS_MAX)
+            self._known_owners[owner] = None
         acting = _KafkaCaller(self, identity, None)
         acting.via = caller.principal
         return acting

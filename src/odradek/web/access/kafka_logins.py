@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Final, final
 from weakref import WeakValueDictionary
 
+from odradek.base.cache_eviction import make_room
 from odradek.client.connection.core.address import Address
 from odradek.web.access.access import LOGINS_MAX, parse_authorization, unauthorized
 from odradek.web.access.acl_copy import AclCopy
@@ -81,8 +82,7 @@ class KafkaLogins:
                 login = self._all[key] = await self._new_login(*key)
             elif self._now_s() - login.verified_s > OVERDUE_S and self._acls.failure is None:
                 await self._verify(login)
-        if len(self._recent) >= LOGINS_MAX:
-            del self._recent[next(iter(self._recent))]
+        make_room(self._recent, LOGINS_MAX)
         self._recent[authorization], login.used_s = login, self._now_s()
         return login
 

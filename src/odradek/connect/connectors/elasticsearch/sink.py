@@ -16,6 +16,7 @@ from functools import partial
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, ClassVar, Final, final
 
+from odradek.base.cache_eviction import make_room
 from odradek.base.errors import OdradekError
 from odradek.base.identifiers import ZERO_UUID, TopicPartition, Uuid
 from odradek.connect.connectors.elasticsearch.bulk import BulkActions, BulkRequests, Rejected
@@ -171,8 +172,7 @@ class ElasticsearchSink(SinkConnector[ElasticsearchSettings]):
                 if needed != schema:
                     remedy = f"Delete the index {index}, or set decode.debezium.types=false to keep them."
                     report_difference(Difference.ENCODED_VALUE, record.original_topic, remedy)
-            if len(self._schemas) >= SCHEMAS_MAX:
-                self._schemas.clear()
+            make_room(self._schemas, SCHEMAS_MAX)
             needed = self._schemas[index, schema] = schema if needed == schema else needed
         return record if needed is schema else record.with_value(record.value, needed)
 

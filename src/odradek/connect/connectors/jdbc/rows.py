@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Final, final
 
+from odradek.base.cache_eviction import make_room
 from odradek.changes.column_types import connect_type
 from odradek.changes.envelopes import SCHEMAS_CACHED
 from odradek.changes.placeholders import Placeholder
@@ -36,8 +37,7 @@ def written_type(schema: Schema | None) -> Type:
     if schema is None:
         return ANY
     if (found := _types.get(id(schema))) is None:
-        if len(_types) >= SCHEMAS_CACHED:
-            _types.clear()
+        make_room(_types, SCHEMAS_CACHED)
         found = _types[id(schema)] = schema, _type_of(schema)
     return found[1]
 

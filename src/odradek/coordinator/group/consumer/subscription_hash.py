@@ -12,6 +12,7 @@ from typing import Final, final
 
 import xxhash
 
+from odradek.base.cache_eviction import make_room
 from odradek.base.identifiers import Uuid
 from odradek.base.steps import Steps
 from odradek.metadata.cluster import NO_NODES
@@ -54,7 +55,9 @@ class _Memory:
 
     def _follow(self, image: MetadataImage) -> None:
         """Drop the entries that `image` invalidates, and enforce the size limits."""
-        if max(len(self._hashes_by_names), len(self._ids_by_names)) >= SUBSCRIPTIONS_KEPT_MAX or image.topics is not self._topics:
+        make_room(self._hashes_by_names, SUBSCRIPTIONS_KEPT_MAX)
+        make_room(self._ids_by_names, SUBSCRIPTIONS_KEPT_MAX)
+        if image.topics is not self._topics:
             self._ids_by_names.clear()
             self._hashes_by_names.clear()
         if image.cluster is not self._cluster or len(self._hashes_by_topic) > 2 * len(image.topics.by_id):
