@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from typing import Final, Protocol, TypeVar, final
 
 from odradek.registry.core.compatibility_check import compared_with, level_of, messages_for, told, unchecked_paths
+from odradek.registry.core.fingerprint import Fingerprint
 from odradek.registry.core.refusal import Code, Refusal, incompatible, schema_not_found, subject_not_found
 from odradek.registry.core.registration import (
     SchemaRequest,
@@ -282,7 +283,9 @@ class Registry:
         keys = {await self._schemas.lookup_key(parsed.normalized() if is_normalized else parsed)}
         if is_normalized and (former := former_normal_text(parsed)) is not None:
             keys.add(former)
-        for one in versions:
+        hashes = set(map(hash, keys))
+        known = self.state.fingerprints.get(versions[0].subject, {})
+        for one in [old for old in versions if old.version not in known or known[old.version].lookup_hash in hashes]:
             # A request without references can match a version that has some: generated classes carry their schema inlined.
             assumed = replace(content, schema=one.content.schema, references=content.references or one.content.references)
             if is_same(assumed, one.content, ignores_unsaid=ignores_unsaid):
@@ -295,16 +298,28 @@ class Registry:
         self, versions: Sequence[SchemaVersion], content: Content, *, ignores_unsaid: bool = False
     ) -> SchemaVersion | None:
         """The first version with this canonical text. The stored text may differ: Karapace sorts the keys of Avro and JSON Schema."""
-        found = next((one for one in versions if is_same(content, one.content, ignores_unsaid=ignores_unsaid)), None)
-        if found is not None:
+        with_same_text = (old for old in versions if old.content.schema == content.schema)
+        found = next((old for old in with_same_text if is_same(content, old.content, ignores_unsaid=ignores_unsaid)), None)
+        if found is not None or not versions:
             return found
-        for one in versions:
+        known, wanted_hash = self.state.fingerprints.get(versions[0].subject, {}), hash(content.schema)
+        for one in [old for old in versions if old.version not in known or known[old.version].canonical_hash == wanted_hash]:
             if one.content.schema_type == content.schema_type:
                 with suppress(Refusal):
-                    kept = replace(one.content, schema=(await self.parsed(one)).canonical_text)
+                    kept = replace(one.content, schema=(await self._parsed_with_fingerprint(one)).canonical_text)
                     if kept.schema != one.content.schema and is_same(content, kept, ignores_unsaid=ignores_unsaid):
                         return one
         return None
+
+    async def _parsed_with_fingerprint(self, version: SchemaVersion) -> ParsedSchema:
+        """Like `parsed`, and store the version's fingerprint unless the state has changed under it meanwhile."""
+        fingerprints = self.state.fingerprints
+        parsed = await self.parsed(version)
+        with suppress(Refusal):
+            fingerprint = Fingerprint(hash(parsed.canonical_text), hash(await self._schemas.lookup_key(parsed)))
+            if self.state.version(version.subject, version.version) is version:
+                fingerprints.setdefault(version.subject, {})[version.version] = fingerprint
+        return parsed
 
 
 def _as_kept(content: Content, parsed: ParsedSchema, *, normalize: bool) -> Content:

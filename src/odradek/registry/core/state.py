@@ -14,6 +14,7 @@ from typing import final
 from odradek.base.json_value import JsonObject
 from odradek.registry.core.associations import Association, AssociationKey
 from odradek.registry.core.context_ids import ContextIds
+from odradek.registry.core.fingerprint import Fingerprint
 from odradek.registry.core.json_fields import text, whole
 from odradek.registry.core.plain_records import plain_key, plain_version
 from odradek.registry.core.refusal import Refusal
@@ -50,6 +51,8 @@ class State:
         self._ids: dict[str, ContextIds] = {}
         self._referrers: dict[SchemaKey, set[SchemaKey]] = {}
         self._spellings: dict[Key, list[bytes]] = {}
+        # By subject and version. The registry adds them, and `replay` removes those that become invalid.
+        self.fingerprints: dict[str, dict[int, Fingerprint]] = {}
         # No new schema gets a lower id, because a history that was lost in a restore may have used it.
         self.first_new_id = 1
 
@@ -75,7 +78,8 @@ class State:
 
     def latest(self, subject: str) -> SchemaVersion | None:
         """The newest live version."""
-        return next(reversed(self.versions(subject)), None)
+        found = self._subjects.get(subject, {})
+        return next((found[number] for number in sorted(found, reverse=True) if not found[number].is_deleted), None)
 
     def highest_version(self, subject: str) -> int:
         """The highest version number, including soft-deleted versions; 0 if there are none."""
@@ -189,8 +193,13 @@ class State:
         key = SchemaKey(version.subject, version.version)
         versions = self._subjects[version.subject]
         del versions[version.version]
+        self.fingerprints.get(version.subject, {}).pop(version.version, None)
         if not versions:
             del self._subjects[version.subject]
+            self.fingerprints.pop(version.subject, None)
+        if key in self._referrers:
+            # An import can replace a referenced version, which changes the schemas that include it.
+            self.fingerprints = {}
         self._ids[context_of(version.subject)].remove(version.id, key)
         for referred in self._referred(version):
             referrers = self._referrers[referred]
