@@ -11,8 +11,11 @@ import pytest
 
 from odradek.base.identifiers import TopicPartition
 from odradek.base.restored_history import EPOCH_JUMP_MIN
+from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.blocking import Admin
+from odradek.connect.copying.session import INSPECTION_INTERVAL_S
 from odradek.connect.copying.state import parse_state
+from odradek.connect.copying.task import ACTIVE_S
 from tests.connect.copying.stack import WAIT_S, running_stack
 from tests.sampling import random_seed
 from tests.support.database_server import missing_reason
@@ -496,3 +499,35 @@ def test_status_reports_a_reused_name_a_copy_without_its_table_and_a_stalled_tar
         )
         source.run("INSERT INTO users VALUES (1)")
         whole.await_status("streaming", "waits for its target")
+
+
+def test_resting_sinks_stay_fresh_and_notice_rows_columns_requests_pauses_and_an_emptied_copy(stack):
+    source, target = stack.database("postgresql"), stack.database("postgresql")
+    names = ("written", "altered", "compared", "paused", "emptied", "isolated", "viewed")
+    source.run(*(f"CREATE TABLE {name} (id int PRIMARY KEY); INSERT INTO {name} VALUES (1)" for name in names))
+    with stack.following(source):
+        sinks = {name: stack.sink(f"{source.name}.{name}", target) for name in names[:-1]}
+        sinks["written"].await_status("streaming")
+        stack.sql(f"CREATE MATERIALIZED VIEW viewed AS SELECT id FROM {source.name}.viewed")
+        sinks["viewed"] = stack.sink("viewed", target)
+        stack.connect.patch(f"{sinks['isolated'].path}/config", json={"tasks.isolation": "process"}).raise_for_status()
+        for sink in sinks.values():
+            sink.await_status("streaming")
+        # By then each sink has rested, and has inspected its target in between.
+        rested_ms = wall_clock_ms() + (ACTIVE_S + INSPECTION_INTERVAL_S + 1) * 1_000
+        for sink in sinks.values():
+            wait_until(lambda sink=sink: (sink.status()["complete_ms"] or 0) > rested_ms, "a later complete time", timeout_s=WAIT_S)
+
+        stack.connect.put(f"{sinks['paused'].path}/pause").raise_for_status()
+        target.run("TRUNCATE emptied")
+        source.run("ALTER TABLE altered RENAME id TO renamed")
+        for name in ("altered", "emptied"):
+            sinks[name].await_equal(source, target, f"SELECT {'renamed' if name == 'altered' else 'id'} FROM {name}")
+        assert sinks["compared"].differences() == {}
+        sinks["paused"].await_pause()
+        source.run(*(f"INSERT INTO {name} VALUES (2)" for name in ("paused", "written", "isolated", "viewed")))
+        for name in ("written", "isolated", "viewed"):
+            sinks[name].await_equal(source, target, f"SELECT id FROM {name}")
+        assert target.rows("SELECT id FROM paused") == [(1,)]
+        stack.connect.put(f"{sinks['paused'].path}/resume").raise_for_status()
+        sinks["paused"].await_equal(source, target, "SELECT id FROM paused")

@@ -62,6 +62,14 @@ class SourceTopics:
         """Whether it existed at the last `describe`."""
         return bool(self._partitions.get(topic))
 
+    def description(self, topic: str) -> TopicDescription | None:
+        """That of the last `describe`."""
+        return self._described.get(topic)
+
+    def forget(self, topic: str) -> None:
+        self._described.pop(topic, None)
+        self._partitions.pop(topic, None)
+
     def check_readable(self, topic: str) -> None:
         """A topic that does not exist yet counts as empty."""
         described = self._described.get(topic)

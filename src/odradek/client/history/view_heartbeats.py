@@ -16,7 +16,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.changes.view_status import ViewStatus
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.group_lag import VIEW_HEARTBEAT_GROUP_SUFFIX
-from odradek.client.admin.core.offset_calls import CommitOffsets
+from odradek.client.admin.core.offset_calls import CommitOffsets, Committed
 from odradek.client.connection.requester import Deadline
 from odradek.client.consumer.core.offsets import OffsetAndMetadata
 
@@ -43,7 +43,10 @@ async def write_view_heartbeat(admin: AdminClient, topic: str, heartbeat: ViewHe
 
 async def read_view_heartbeat(admin: AdminClient, topic: str) -> ViewHeartbeat | None:
     """None unless a view writes the topic."""
-    offset = (await admin.committed_offsets([view_heartbeat_group(topic)])).single().get(TopicPartition(topic, 0))
+    return heartbeat_in((await admin.committed_offsets([view_heartbeat_group(topic)])).single().get(TopicPartition(topic, 0)))
+
+
+def heartbeat_in(offset: Committed | None) -> ViewHeartbeat | None:
     if offset is not None:
         # A tool that resets the group's offsets drops their metadata.
         with suppress(msgspec.DecodeError):

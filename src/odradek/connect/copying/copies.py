@@ -269,7 +269,7 @@ class Copies:
         if not copy.positions:
             await self._skip_deleted_records(copy)
 
-    async def inspect_next(self) -> None:
+    async def inspect_next(self, *, checks_log: bool = True) -> None:
         """Check the copy whose last inspection is the oldest. One that has changed in the target is opened again."""
         if not self._inspections:
             self._inspections.extend(self.by_relation)
@@ -283,8 +283,9 @@ class Copies:
             raise NewSession
         copy.is_linked = stored.is_linked
         copy.state.has_rows |= stored.has_rows and self._target.is_readable
-        with self.blaming(copy.relation.name):
-            await self.check_log(copy)
+        if checks_log:
+            with self.blaming(copy.relation.name):
+                await self.check_log(copy)
 
     async def commit(self) -> None:
         dirty = [copy for copy in self.by_relation.values() if copy.is_dirty]

@@ -32,6 +32,7 @@ from odradek.connect.copying.shapes import Shape
 from odradek.connect.copying.table_events import EventDecoder, table_shape
 from odradek.connect.copying.view_records import ViewDecoder, view_shape
 from odradek.connect.core.copy_settings import STATE_TABLE, CopySettings
+from odradek.connect.tasks.rest import KnownCatalog
 from odradek.serde.errors import SerdeError
 from odradek.serde.registry_client import RegistryClient
 
@@ -94,6 +95,11 @@ class Relations(ABC):
     def own_topics(self) -> list[str]:
         """The topics that `refresh` reads."""
 
+    @property
+    @abstractmethod
+    def origin(self) -> KnownCatalog | ViewDescription | None:
+        """What the last `refresh` has derived the relations from."""
+
     @abstractmethod
     async def refresh(self, owned: Mapping[str, OwnedCopy], *, has_news: bool) -> None:
         """`has_news` is whether the end offsets have changed since the last call."""
@@ -129,6 +135,11 @@ class SourceRelations(Relations):
     @property
     def own_topics(self) -> list[str]:
         return [self._partition.topic]
+
+    @property
+    def origin(self) -> KnownCatalog | None:
+        source = self._catalog.source
+        return None if source is None else KnownCatalog(self._partition, self._offset, source, self._catalog.progress)
 
     async def refresh(self, owned: Mapping[str, OwnedCopy], *, has_news: bool) -> None:
         await self._read_catalog()
@@ -246,6 +257,10 @@ class ViewRelations(Relations):
     def own_topics(self) -> list[str]:
         return []
 
+    @property
+    def origin(self) -> ViewDescription | None:
+        return self._description
+
     async def refresh(self, owned: Mapping[str, OwnedCopy], *, has_news: bool) -> None:
         now_s, name = asyncio.get_running_loop().time(), self._settings.view
         is_due = now_s - self._read_s >= _HEARTBEAT_INTERVAL_S
@@ -290,10 +305,18 @@ class ViewRelations(Relations):
             return relation
         if self._heartbeat is None:
             return relation._replace(is_backfilling=True)
-        status, time_ms, now_ms = self._heartbeat.status, self._heartbeat.time_ms, wall_clock_ms()
-        if status.complete_ms is not None:
-            self.complete_ms = CLOCK_STEPS.translate_back(status.complete_ms)
-        elif status.condition == ViewCondition.CURRENT:
-            self.complete_ms = CLOCK_STEPS.translate_back(time_ms)
-        warning = view_warning(relation.topic, status, CLOCK_STEPS.translate(time_ms), now_ms)
-        return relation._replace(problem=warning, is_backfilling=status.condition in _RECOVERING)
+        if (complete_ms := view_complete_ms(self._heartbeat)) is not None:
+            self.complete_ms = complete_ms
+        warning = view_problem(relation.topic, self._heartbeat, wall_clock_ms())
+        return relation._replace(problem=warning, is_backfilling=self._heartbeat.status.condition in _RECOVERING)
+
+
+def view_complete_ms(heartbeat: ViewHeartbeat) -> int | None:
+    """The time up to which the view's topic has every commit, if the heartbeat reports one."""
+    if heartbeat.status.complete_ms is not None:
+        return CLOCK_STEPS.translate_back(heartbeat.status.complete_ms)
+    return CLOCK_STEPS.translate_back(heartbeat.time_ms) if heartbeat.status.condition == ViewCondition.CURRENT else None
+
+
+def view_problem(topic: str, heartbeat: ViewHeartbeat, now_ms: int) -> str:
+    return view_warning(topic, heartbeat.status, CLOCK_STEPS.translate(heartbeat.time_ms), now_ms)

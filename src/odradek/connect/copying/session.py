@@ -30,6 +30,7 @@ from odradek.connect.copying.stored_entries import StoredEntries
 from odradek.connect.copying.table_copy import TableCopy, ready_offsets
 from odradek.connect.core.copy_settings import CopySettings
 from odradek.connect.plugin.row_target import RowTarget
+from odradek.connect.tasks.rest import Rested, SinkInput
 from odradek.serde.registry_client import RegistryClient
 
 # A first copy with a longer backlog is loaded in several transactions, so that it can resume and delays no other table.
@@ -123,6 +124,36 @@ class Session:
         self.has_progressed = len(current) == len(members) + len(loaded) or self._committed_s > -math.inf
         return is_busy
 
+    def resting_input(self) -> SinkInput | None:
+        """None unless further rounds have nothing to do or to report until this input changes."""
+        if self._unfinished or self._job or self._task.request or self._holder or self._memory.blocks or self.problem:
+            return None
+        if self.complete_ms() is None or (origin := self.relations.origin) is None:
+            return None
+        for copy in self._live_copies():
+            state, relation = copy.state, copy.relation
+            if copy.lag or copy.is_dirty or self.copies.needs_migration(copy) or relation.readiness is not Readiness.READY:
+                return None
+            if not state.is_complete or state.needs_repair or state.has_lost_records or not copy.has_reached(ready_offsets(relation)):
+                return None
+        topics = {name: topic for name in self._described if (topic := self._topics.description(name)) is not None}
+        return SinkInput(self._listing.ends, topics, origin)
+
+    async def after_rest(self, rested: Rested, *, checks_log: bool) -> None:
+        """Take over what the worker has confirmed. Then prepare the next round, or inspect a copy before the next rest."""
+        if rested.listed_ms is not None:
+            for copy in self._live_copies():
+                copy.on_covered(Mark(0, rested.listed_ms, rested.complete_ms, {}))
+        if rested.must_wake:
+            # A round starts from the source's last report, which would be as old as the rest.
+            await self.relations.refresh(self._entries.owned, has_news=True)
+        else:
+            await self.copies.inspect_next(checks_log=checks_log)
+            self._inspected_s = time.monotonic()
+
+    def _live_copies(self) -> list[TableCopy]:
+        return [copy for copy in self.copies.by_relation.values() if copy.relation.readiness is not Readiness.DROPPED]
+
     def _topic_names(self) -> list[str]:
         names = [relation.topic for relation in self.relations.by_name.values() if relation.readiness is not Readiness.DROPPED]
         if self._target.is_transactional and self.relations.transaction_topic:
@@ -154,9 +185,12 @@ class Session:
     def _lag(self, copy: TableCopy) -> int:
         return sum(max(end - copy.offset(partition), 0) for partition, end in self._ends(copy).items())
 
+    @property
+    def inspection_interval_s(self) -> float:
+        return max(INSPECTION_INTERVAL_S / max(len(self.copies.by_relation), 1), 1 / _INSPECTIONS_PER_S)
+
     async def _inspect(self) -> None:
-        interval_s = max(INSPECTION_INTERVAL_S / max(len(self.copies.by_relation), 1), 1 / _INSPECTIONS_PER_S)
-        if time.monotonic() - self._inspected_s >= interval_s and not self._is_buffering():
+        if time.monotonic() - self._inspected_s >= self.inspection_interval_s and not self._is_buffering():
             await self.copies.inspect_next()
             self._inspected_s = time.monotonic()
 

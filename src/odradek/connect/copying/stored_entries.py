@@ -82,15 +82,23 @@ class StoredEntries:
         changed = {name: value for name, value in wanted.items() if known.get(name) != value}
         if not changed:
             return
-        await self._store([(partition_of(kind, name), None if value is None else self._fields(value)) for name, value in changed.items()])
+        await self._store(
+            [(partition_of(kind, name), None if value is None else _fields(self._id, value)) for name, value in changed.items()]
+        )
         for name, value in changed.items():
             if value is None:
                 known.pop(name, None)
             else:
                 known[name] = value
 
-    def _fields(self, value: Any) -> Fields:
-        return {"id": self._id, "json": msgspec.json.encode(value).decode()}
+
+def summary_entry(copy_id: str, summary: CopyStatus) -> tuple[Fields, Fields]:
+    """The entry that `store_status` writes for a summary."""
+    return partition_of(_SUMMARY, ""), _fields(copy_id, summary)
+
+
+def _fields(copy_id: str, value: Any) -> Fields:
+    return {"id": copy_id, "json": msgspec.json.encode(value).decode()}
 
 
 def _decoded(offsets: Iterable[tuple[Fields, Fields]], kind: str, value_type: type[T]) -> dict[str, T]:

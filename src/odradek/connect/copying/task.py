@@ -7,6 +7,7 @@ The worker's health check does not get them, because they stay the same during a
 from __future__ import annotations
 
 import asyncio
+import itertools
 import logging
 import sqlite3
 import time
@@ -33,6 +34,7 @@ from odradek.connect.plugin.errors import AccessDenied, ConnectError, RetriableE
 from odradek.connect.plugin.settings import settings_from
 from odradek.connect.store.errors import StoreFailed
 from odradek.connect.tasks.host import Host, Signals, TaskPlan
+from odradek.connect.tasks.rest import Rest
 from odradek.connect.tasks.sink_task import GROUP_PREFIX
 from odradek.connect.tasks.stall import Stall
 from odradek.security.acl import AclOperation
@@ -47,9 +49,11 @@ REPORT_S: Final = 0.5
 ACTIVE_PAUSE_S: Final = 0.1
 ACTIVE_S: Final = 10.0
 IDLE_PAUSE_S: Final = 0.3
-# An idle sink with many tables pauses for this many times the CPU time of a round.
+# An idle sink that cannot rest and has many tables pauses for this many times the CPU time of a round.
 _IDLE_FACTOR: Final = 20
 _IDLE_PAUSE_S_MAX: Final = 2.0
+# A longer inspection ends the rest.
+_INSPECTION_S_MAX: Final = 2.0
 _GROUP_COMMIT_S: Final = 5.0
 _NAMED_PROBLEMS_MAX: Final = 3
 _PROBLEM_CHARACTERS_MAX: Final = 2_000
@@ -77,6 +81,11 @@ class CopyTask:
         self._notice: str | None = None
         self._group_offsets: Mapping[TopicPartition, int] = {}
         self._group_due_s = 0.0
+        self._request_id = ""
+        # The reports of `run` pause during a rest, because the worker then stores the status.
+        self._reporting = asyncio.Lock()
+        self._is_awake = asyncio.Event()
+        self._is_awake.set()
 
     def registry(self) -> RegistryClient:
         if self._registry is None:
@@ -117,14 +126,31 @@ class CopyTask:
                     self._stall.on_turn()
                     # The sessions report an outage of Kafka.
                     with suppress(StoreFailed, ClientError):
-                        await self._read_request()
-                        await self._report()
-                        await self._commit_to_group(admin)
+                        await self._report_unless_resting(admin)
                     await self._signals.pause_s(REPORT_S)
+                    await self._wait_until_awake()
             finally:
                 await _cancel(copying)
                 if self._registry is not None:
                     self._registry.close()
+
+    async def _report_unless_resting(self, admin: Admin) -> None:
+        async with self._reporting:
+            if self._is_awake.is_set():
+                await self._read_request()
+                await self._report()
+                await self._commit_to_group(admin)
+
+    async def _wait_until_awake(self) -> None:
+        """A pause ends the rest in the worker, and so wakes the sink."""
+        if self._is_awake.is_set():
+            return
+        waits = [asyncio.create_task(event.wait()) for event in (self._is_awake, self._signals.stop)]
+        try:
+            await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            for wait in waits:
+                wait.cancel()
 
     async def _run_sessions(self, admin: Admin) -> None:
         while True:
@@ -160,7 +186,7 @@ class CopyTask:
                     await asyncio.sleep(0)
                 elif time.monotonic() - active_s < ACTIVE_S:
                     await asyncio.sleep(ACTIVE_PAUSE_S)
-                else:
+                elif not await self._rest(session, admin):
                     await asyncio.sleep(min(max(IDLE_PAUSE_S, (time.thread_time() - started_s) * _IDLE_FACTOR), _IDLE_PAUSE_S_MAX))
         finally:
             try:
@@ -168,8 +194,42 @@ class CopyTask:
             finally:
                 await target.close()
 
+    async def _rest(self, session: Session, admin: Admin) -> bool:
+        """Let the worker watch Kafka, and only inspect the target, until something changes. Return False if the sink cannot rest."""
+        if self._session is not session or self._failure or session.resting_input() is None:
+            return False
+        try:
+            await self._report_unless_resting(admin)
+        except (StoreFailed, ClientError):
+            return False
+        client_settings = self._plan.client.admin_of_consumer()
+        try:
+            # The worker notices any later change of the topics, so each copy's log is checked once.
+            for count in itertools.count():
+                async with self._reporting:
+                    self._is_awake.clear()
+                    watched, summary = session.resting_input(), self._entries.summary
+                if watched is None or summary is None:
+                    break
+                self._stall.on_turn()
+                status = replace(summary, complete_ms=_latest_complete_ms(summary, session))
+                rest = Rest(self._settings.id, status, self._request_id, client_settings, watched, session.inspection_interval_s)
+                rested = await self._host.rest(rest)
+                # The reports continue if the target does not respond.
+                waking = asyncio.get_running_loop().call_later(0 if rested.must_wake else _INSPECTION_S_MAX, self._is_awake.set)
+                try:
+                    await session.after_rest(rested, checks_log=count < len(session.copies.by_relation))
+                finally:
+                    waking.cancel()
+                if self._is_awake.is_set() or rested.must_wake:
+                    break
+        finally:
+            self._is_awake.set()
+        return True
+
     async def _read_request(self) -> None:
         stored = (await self._host.table_requests()).get(REQUEST)
+        self._request_id = "" if stored is None else stored.id
         if stored is None or (self.request is not None and self.request[0].id == stored.id):
             return
         kind, job = stored.id.partition(":")[0], self._job
@@ -190,9 +250,7 @@ class CopyTask:
         elif self._memory.blocks or self._failure:
             tables = self._entries.tables
         phase, problem = self._summarize(tables)
-        previous_ms = CLOCK_STEPS.translate_back(previous.complete_ms or 0)
-        complete_ms = max(previous_ms, (session and session.complete_ms()) or 0) or None
-        await self._entries.store_status(CopyStatus(phase, problem, complete_ms), tables)
+        await self._entries.store_status(CopyStatus(phase, problem, _latest_complete_ms(previous, session)), tables)
         if job is not None:
             compared = tuple(replace(table, problem=self._shown(table.problem)) for table in job.tables)
             await self._entries.store_job(replace(job, tables=compared))
@@ -231,6 +289,11 @@ class CopyTask:
             group = self._plan.client.consumer({"group.id": f"{GROUP_PREFIX}{self._plan.id.connector}"})["group.id"]
             await admin.commit_offsets(group, offsets)
             self._group_offsets = offsets
+
+
+def _latest_complete_ms(stored: CopyStatus, session: Session | None) -> int | None:
+    stored_ms = CLOCK_STEPS.translate_back(stored.complete_ms or 0)
+    return max(stored_ms, (session and session.complete_ms()) or 0) or None
 
 
 def _sentence(text: str) -> str:

@@ -35,6 +35,7 @@ from odradek.connect.launching.task_run import run_task
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.settings import settings_from
 from odradek.connect.tasks.host import Signals, TaskPlan
+from odradek.connect.tasks.rest import Rest, Rested
 from odradek.protocol.standby import StandbyStatus
 from odradek.security.acl import AclOperation
 
@@ -173,6 +174,9 @@ class _WorkerHost:
 
     async def table_requests(self) -> dict[str, TableRequest]:
         return dict(await self._asked("table_requests"))
+
+    async def rest(self, rest: Rest) -> Rested:
+        return cast(Rested, await self._asked("rest", rest))
 
     async def standby_status(self) -> StandbyStatus | None:
         return cast("StandbyStatus | None", await self._asked("standby_status"))

@@ -26,6 +26,7 @@ from odradek.connect.launching.task_run import run_task
 from odradek.connect.plugin.errors import RetriableError
 from odradek.connect.store.errors import StoreFailed
 from odradek.connect.tasks.host import Signals, TaskPlan
+from odradek.connect.tasks.rest import Rest, Rested
 from odradek.protocol.standby import StandbyStatus
 from odradek.security.acl import AclOperation
 
@@ -57,6 +58,8 @@ class Owner(Protocol):
     async def topic_problem(self, thread: TaskThread, operation: AclOperation, topic: str) -> str: ...
 
     async def table_requests(self, connector: str) -> dict[str, TableRequest]: ...
+
+    async def rest(self, thread: TaskThread, rest: Rest) -> Rested: ...
 
     async def standby_status(self) -> StandbyStatus | None: ...
 
@@ -189,6 +192,9 @@ class TaskThread:
 
     async def table_requests(self) -> dict[str, TableRequest]:
         return await self._asked(lambda: self._owner.table_requests(self.id.connector))
+
+    async def rest(self, rest: Rest) -> Rested:
+        return await self._asked(lambda: self._owner.rest(self, rest))
 
     async def standby_status(self) -> StandbyStatus | None:
         return await self._asked(self._owner.standby_status)

@@ -17,6 +17,7 @@ from odradek.connect.core.offset_entries import TableRequest
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.core.worker_settings import WorkerSettings
 from odradek.connect.plugin.catalog import ConnectorClass
+from odradek.connect.tasks.rest import Rest, Rested
 from odradek.protocol.standby import StandbyStatus
 from odradek.security.acl import AclOperation
 
@@ -113,6 +114,10 @@ class Host(Protocol):
 
     async def table_requests(self) -> dict[str, TableRequest]:
         """The last requests to compare and to repair the connector's tables."""
+        ...
+
+    async def rest(self, rest: Rest) -> Rested:
+        """Watch the input of an idle sink, and keep its stored status current, until the input changes or the rest's time is up."""
         ...
 
     async def standby_status(self) -> StandbyStatus | None:

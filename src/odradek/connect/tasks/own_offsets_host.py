@@ -36,6 +36,7 @@ class OwnOffsetsHost:
         self.readable_topics = host.readable_topics
         self.topic_problem = host.topic_problem
         self.table_requests = host.table_requests
+        self.rest = host.rest
         self.standby_status = host.standby_status
         self.fence = host.fence
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from typing import Final, final
 
@@ -17,6 +17,8 @@ from odradek.base.errors import SettingError
 from odradek.connect.access.rights import Denial, Rights
 from odradek.connect.access.task_rights import TaskRights
 from odradek.connect.config_providers import ConfigProviders
+from odradek.connect.copying.resting_sinks import RestingSinks
+from odradek.connect.copying.stored_entries import REQUEST
 from odradek.connect.core.configs import CONNECTOR, Config, LevelRequest, Request, RestartRequest, TargetState, TaskId
 from odradek.connect.core.connector_settings import ConnectorSettings
 from odradek.connect.core.offset_entries import TableRequest, requests_of
@@ -34,6 +36,7 @@ from odradek.connect.plugin.settings import settings_from
 from odradek.connect.store.memory_store import MemoryStore
 from odradek.connect.store.state import Kind, Store
 from odradek.connect.tasks.host import TaskPlan
+from odradek.connect.tasks.rest import Rest, Rested
 from odradek.connect.worker.applied_configs import AppliedConfigs
 from odradek.connect.worker.connector_run import Publish
 from odradek.connect.worker.connector_runs import ConnectorRuns
@@ -91,6 +94,7 @@ class Worker:
         self._failed: dict[TaskId, Config] = {}
         self._to_restart: set[TaskId] = set()
         self._restarts: Restarts[TaskId] = Restarts()
+        self._resting_sinks = RestingSinks(self._store_entries)
         membership.on_change = self._changed.set
         membership.held = self._held
         store.state.on_config = self._on_config
@@ -113,6 +117,7 @@ class Worker:
                 await asyncio.gather(*self._stops.values())
                 await self._statuses.end()
             finally:
+                await self._resting_sinks.close()
                 for one in running[:2]:
                     one.cancel()
                 await asyncio.wait(running[:2])
@@ -317,7 +322,22 @@ class Worker:
         if connector not in self._store.state.configs.connectors and any(is_position_key(key) for key, _ in offsets):
             # The last commit of a deleted sink must not bring its positions back.
             return
+        await self._resting_sinks.wait_for_status(connector)
         await self._store.write(Kind.OFFSET, [self._store.state.offsets.record(connector, *one) for one in offsets])
+
+    async def _store_entries(self, entries: Mapping[str, tuple[Fields, Fields]]) -> None:
+        offsets = self._store.state.offsets
+        await self._store.write(Kind.OFFSET, [offsets.record(connector, *entry) for connector, entry in entries.items()])
+
+    async def rest(self, thread: TaskThread, rest: Rest) -> Rested:
+        connector = thread.id.connector
+
+        def is_wanted() -> bool:
+            request = requests_of(self._store.state.offsets, connector).get(REQUEST)
+            is_working = self._tasks.get(thread.id) is thread and not (thread.is_paused or thread.is_stopping)
+            return is_working and rest.request_id == ("" if request is None else request.id)
+
+        return await self._resting_sinks.rest(connector, rest, is_wanted)
 
     async def fence(self, connector: str) -> None:
         """Raises RetriableError."""
