@@ -312,6 +312,11 @@ def test_copy_stops_at_deleted_records_until_its_table_is_emptied(stack):
         target.run("TRUNCATE items")
         eventually(lambda: target.rows(query), [(3,)], timeout_s=WAIT_S)
 
+        # The deletion of records that the sink has read does not stop it.
+        admin.delete_records(admin.log_end_offsets([partition])).all()
+        source.run("INSERT INTO items VALUES (4)")
+        eventually(lambda: target.rows(query), [(3,), (4,)], timeout_s=WAIT_S)
+
 
 def test_copy_loses_its_deleted_rows_after_expired_tombstones_and_a_recreated_topic(stack):
     source, target = stack.database("postgresql"), stack.database("postgresql")

@@ -229,6 +229,9 @@ class Copies:
                 position, _ = copy.unread({partition: start}, self._topics.topic_id(topic))[partition]
                 copy.positions[partition.partition] = position._replace(offset=start, landmarks=())
                 copy.state.has_lost_records = copy.is_dirty = True
+            elif start == copy.offset(partition) and partition.partition in copy.positions:
+                # Only records that the copy has were deleted. A fetch can no longer start with the last of them.
+                copy.positions[partition.partition] = copy.positions[partition.partition]._replace(landmarks=())
 
     def needs_migration(self, copy: TableCopy) -> bool:
         is_resent = copy.state.needs_repair and not self._target.is_readable

@@ -118,6 +118,7 @@ class CopyTask:
                 while not self._signals.stop.is_set():
                     if copying is not None and copying.done():
                         copying.result()
+                    self._signals.pause_changed.clear()
                     if self._signals.is_paused:
                         await _cancel(copying)
                         copying = None
@@ -127,8 +128,9 @@ class CopyTask:
                     # The sessions report an outage of Kafka.
                     with suppress(StoreFailed, ClientError):
                         await self._report_unless_resting(admin)
-                    await self._signals.pause_s(REPORT_S)
-                    await self._wait_until_awake()
+                    signals = self._signals.stop, self._signals.pause_changed
+                    await _wait_for_any(signals, REPORT_S)
+                    await _wait_for_any((*signals, self._is_awake))
             finally:
                 await _cancel(copying)
                 if self._registry is not None:
@@ -140,17 +142,6 @@ class CopyTask:
                 await self._read_request()
                 await self._report()
                 await self._commit_to_group(admin)
-
-    async def _wait_until_awake(self) -> None:
-        """A pause ends the rest in the worker, and so wakes the sink."""
-        if self._is_awake.is_set():
-            return
-        waits = [asyncio.create_task(event.wait()) for event in (self._is_awake, self._signals.stop)]
-        try:
-            await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
-        finally:
-            for wait in waits:
-                wait.cancel()
 
     async def _run_sessions(self, admin: Admin) -> None:
         while True:
@@ -299,6 +290,17 @@ def _latest_complete_ms(stored: CopyStatus, session: Session | None) -> int | No
 def _sentence(text: str) -> str:
     """A remedy can end with a statement."""
     return text if text.endswith((".", ";")) else f"{text}."
+
+
+async def _wait_for_any(events: Sequence[asyncio.Event], timeout_s: float | None = None) -> None:
+    if any(event.is_set() for event in events):
+        return
+    waits = [asyncio.create_task(event.wait()) for event in events]
+    try:
+        await asyncio.wait(waits, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        for wait in waits:
+            wait.cancel()
 
 
 async def _cancel(task: asyncio.Task[None] | None) -> None:
