@@ -116,3 +116,13 @@ def test_offset_of_a_source_is_written_under_the_key_that_is_there() -> None:
     assert offsets.record("c", {"a": 2, "b": 1}, {"n": 2}) == (b'["c",{"b":1,"a":2}]', b'{"n":2}')
     offsets.replay(b'["c",{"b":1,"a":2}]', None)
     assert offsets.of("c") == []
+
+
+def test_offset_of_a_known_partition_is_written_without_comparing_the_others() -> None:
+    class Compared(dict):
+        def __eq__(self, other: object) -> bool:
+            raise AssertionError("a stored partition was compared")
+
+    offsets = SourceOffsets({"c": {b'["c",{"file":%d}]' % number: (Compared(file=number), {}) for number in range(3)}})
+
+    assert offsets.record("c", {"file": 2}, None) == (b'["c",{"file":2}]', None)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
@@ -22,7 +23,7 @@ from odradek.storage.log.retention import (
     segments_beyond_time,
 )
 from odradek.storage.segment.segment import Segment
-from tests.storage.building import START_MS, Shelf, batch, idempotent, read_values
+from tests.storage.building import START_MS, Shelf, batch, idempotent, read_values, small_segments
 
 LONG_AFTER_MS = START_MS + 99_000
 
@@ -339,3 +340,23 @@ def test_nothing_goes_that_is_not_replicated() -> None:
 
     assert bases(segments_beyond_time(shelf.log, START_MS + 99_000)) == [0, 2]
     assert bases(segments_beyond_size(shelf.log)) == [0, 2]
+
+
+def test_deleting_a_segment_by_time_does_not_visit_the_others() -> None:
+    shelf = Shelf(small_segments(segment_bytes=100, retention_ms=1_000))
+    for _ in range(50):
+        shelf.append("old")
+    shelf.log.high_watermark = shelf.log.log_end_offset
+    shelf.clock.advance(10_000)
+    # A compiled class cannot be patched, so this counts the calls of a wrapper.
+    segments = Mock(wraps=shelf.log.segments, first=shelf.log.segments.first, active=shelf.log.segments.active)
+
+    class Counted:
+        def __getattr__(self, name: str) -> object:
+            assert name != "size", "the log's size is a sum over all segments"
+            return segments if name == "segments" else getattr(shelf.log, name)
+
+    found = old_segments(Counted(), shelf.clock.now_ms(), 1)
+
+    assert found.segments == [shelf.log.segments.first]
+    assert len(segments.mock_calls) < 10

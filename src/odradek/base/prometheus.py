@@ -92,11 +92,11 @@ def at_hand(families: Callable[[], Iterable[Family]]) -> Callable[[], AsyncItera
 async def exposition(sources: Iterable[Callable[[], AsyncIterator[Family]]], *, has_partitions: bool = True) -> AsyncIterator[bytes]:
     """Yield the text of all sources in chunks, releasing the event loop after each. A metric's lines are contiguous.
 
-    Without `has_partitions`, the metrics with a `partition` label are omitted.
+    Without `has_partitions`, the metrics whose only labels are a topic and a partition are omitted.
     """
     for families in sources:
         async for metric, values in families():
-            if not has_partitions and "partition" in metric.labels:
+            if not has_partitions and tuple(metric.labels) == ("topic", "partition"):
                 continue
             yield metric.heading().encode()
             lines = metric.lines(values)

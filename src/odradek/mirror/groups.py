@@ -48,6 +48,7 @@ class Groups:
             ClientError: a request to one of the clusters failed.
         """
         listed = [group for group in await self._source.list_groups() if self._flow.groups.takes(group.group_id)]
+        self._forget_all_but({group.group_id for group in listed})
         names = [group.group_id for group in listed if commits_offsets(group)]
         committed = await self._committed(self._source, "source", names)
         places = {
@@ -62,6 +63,10 @@ class Groups:
             self._write_checkpoints(name, places_in_copy(self._flow, starts, offsets, origins))
         if self._flow.commits_groups and places:
             await self._commit(places)
+
+    def _forget_all_but(self, groups: Collection[str]) -> None:
+        self._written = {key: place for key, place in self._written.items() if key[0] in groups}
+        self._synced = {key: offset for key, offset in self._synced.items() if key[0] in groups}
 
     async def _committed(self, admin: AdminClient, side: str, names: Sequence[str]) -> dict[str, CommittedByPartition]:
         """Return the offsets that can be read, and warn when a group's become unreadable."""

@@ -417,6 +417,6 @@ def test_scraper_can_request_gzip_and_omit_the_series_of_partitions(node: NodeIn
     whole = series("", "gzip;q=0")
 
     assert series("?partitions=true", "br, gzip") == whole
-    assert series("?partitions=false", "identity") == {name for name in whole if 'partition="' not in name} != whole
+    assert series("?partitions=false", "identity") == {name for name in whole if '{topic="orders",partition=' not in name} != whole
     with pytest.raises(urllib.error.HTTPError, match="400"):
         series("?partitions=no", "identity")

@@ -44,6 +44,8 @@ class SourceOffsets:
             known[key] = partition, offset
         else:
             known.pop(key, None)
+            if not known:
+                del self.by_connector[connector]
 
     def of(self, connector: str) -> list[tuple[Fields, Fields]]:
         """Return a connector's source partitions with their offsets."""
@@ -52,5 +54,8 @@ class SourceOffsets:
     def record(self, connector: str, partition: Fields, offset: Fields | None) -> Written:
         """Build the offset record for a source partition. None deletes the offset."""
         known = self.by_connector.get(connector, {})
-        key = next((key for key, (one, _) in known.items() if one == partition), None)
-        return key or compact_json([connector, in_java_order(partition)]), None if offset is None else compact_json(dict(offset))
+        key = compact_json([connector, in_java_order(partition)])
+        if key not in known:
+            # Another worker may have spelled the key differently.
+            key = next((other for other, (stored, _) in known.items() if stored == partition), key)
+        return key, None if offset is None else compact_json(dict(offset))

@@ -14,7 +14,7 @@ moves before the segments are removed, so that no reader requests a missing one.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from enum import Enum
 from itertools import islice
 
@@ -128,8 +128,10 @@ def _age_ms(log: Log, segment: Segment, timestamp: int, now_ms: int) -> int:
 def segments_beyond_size(log: Log, segments_max: int | None = None) -> list[Segment]:
     """Segments without which the log still has at least `retention.bytes`."""
     retention_bytes = log.configuration.effective_local_retention_bytes
+    if retention_bytes < 0:
+        return []
     excess = log.size - retention_bytes
-    if retention_bytes < 0 or excess < 0:
+    if excess < 0:
         return []
 
     def is_excess(segment: Segment) -> bool:
@@ -204,11 +206,19 @@ def drop_old_segments(log: Log, now_ms: int, segments_max: int) -> OldSegments:
     return OldSegments(going, found.reason)
 
 
+def _from_the_oldest(log: Log) -> Iterator[Segment]:
+    """Iterating over `log.segments` would copy their whole list, several times for each deleted segment."""
+    segment: Segment | None = log.segments.first
+    while segment is not None:
+        yield segment
+        segment = log.segments.higher(segment.base_offset)
+
+
 def _oldest_while(log: Log, may_go: Callable[[Segment], bool], segments_max: int | None, behind: int = 0) -> list[Segment]:
     found: list[Segment] = []
     # The last segment is never copied. It still counts as deletable, so that `make_way` rolls it and it is copied next.
     kept_from = max(log.highest_remote_offset + 1, log.log_start_offset) if log.configuration.is_copied_to_remote else LONG_MAX
-    for segment in islice(log.segments, behind, segments_max):
+    for segment in islice(_from_the_oldest(log), behind, segments_max):
         is_last = segment is log.segments.active
         end_offset = log.segments.end_offset_of(segment, int(log.tail.staged_end_offset))
         if end_offset > log.high_watermark or (is_last and not segment.size) or not may_go(segment):
