@@ -26,6 +26,7 @@ from odradek.sql.engines.columnar.space import NoSpace
 from odradek.sql.engines.columnar.table_index import TableIndex, changed_row_count, index_signature
 from odradek.sql.engines.columnar.table_layout import TableLayout
 from odradek.sql.engines.columnar.table_snapshot import TableSnapshot
+from odradek.sql.engines.columnar.thread_memory import returning_memory
 from odradek.sql.engines.views.indexes import IndexColumns, key_index_columns
 from odradek.sql.errors import LimitExceeded, SqlError
 from odradek.sql.language.catalog.catalog import Catalog
@@ -155,7 +156,7 @@ class IndexUpkeep:
     # The builder's thread
 
     def _build(self, columns: IndexColumns, earlier: _Built | None) -> None:
-        with self._building:
+        with self._building, returning_memory():
             try:
                 built = self._built_from_latest(columns, earlier)
             except _Cancelled:

@@ -10,6 +10,7 @@ from functools import partial
 from queue import Empty, SimpleQueue
 from typing import Final, TypeVar, final
 
+from odradek.sql.engines.columnar.thread_memory import returning_memory
 from odradek.streams.processors.pacer import Pacer
 
 T = TypeVar("T")
@@ -55,7 +56,8 @@ class Threads:
     def _call(self, work: Callable[[], T], future: asyncio.Future[T]) -> None:
         """The thread counts as idle before the caller gets the result, so that the next call needs no other thread."""
         try:
-            report = partial(future.set_result, work())
+            with returning_memory():
+                report = partial(future.set_result, work())
         except BaseException as error:
             report = partial(future.set_exception, error)
         self._idle.release()

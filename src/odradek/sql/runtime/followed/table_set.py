@@ -27,6 +27,7 @@ from odradek.sql.engines.adhoc.loop_bridge import LoopBridge
 from odradek.sql.engines.adhoc.run import QueryCancelled, Run
 from odradek.sql.engines.adhoc.topics import Topics
 from odradek.sql.engines.columnar.block_files import DamagedCopy
+from odradek.sql.engines.columnar.thread_memory import returning_memory
 from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.formats.codecs import Formats
@@ -330,7 +331,7 @@ class TableSet:
         run = Run()
         bridge = LoopBridge(self._loop, run)
         access = TopicAccess(Topics(self._topics.admin, bridge, run), run, kept or {}, lambda: time.monotonic() > deadline_s)
-        job = self._threads.submit(work, access)
+        job = self._threads.submit(returning_memory()(work), access)
         self._jobs[job] = run
         job.add_done_callback(self._jobs.pop)
         try:
