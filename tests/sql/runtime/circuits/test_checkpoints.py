@@ -20,6 +20,7 @@ from odradek.sql.runtime.circuits.view_records import RecordEncoder
 from odradek.sql.runtime.circuits.view_work import ViewWork
 from odradek.sql.runtime.running import circuit_runner
 from odradek.sql.runtime.running.spare_memory import PEAK_BYTES_MIN, SpareMemory
+from odradek.streams.errors import StoreError
 from tests.sampling import random_seed
 from tests.sql.runtime.circuits.test_circuit import _quick_checks as _quick_checks
 from tests.sql.runtime.circuits.test_circuit import books as books
@@ -149,6 +150,21 @@ def test_checkpoint_is_discarded_when_it_is_damaged_or_has_another_origin(books,
         books.report(wall_clock_ms() + 2 * CLOCK_SKEW_MS)
     eventually(lambda: books.refreshed("billed"), [(1, 1), (1, 5)])
     assert calls["recompute"] == 1
+
+
+def test_view_is_recomputed_when_saving_has_broken_its_state(books, calls, monkeypatch, caplog):
+    def fail(maintainer):
+        maintainer.close()
+        raise StoreError("the disk is full")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Maintainer, "save", fail)
+        patch.setattr(checkpoint_turns, "INTERVAL_S", 0)
+        wait_until(lambda: books.refreshed("billed") and not books.runner("billed").member.work.is_intact)
+    books.commit()
+    assert books.refreshed("balance") == [(1, 1), (2, 2)]
+    assert calls["recompute"]
+    assert "the checkpoint of a view cannot be written" in caplog.text
 
 
 def test_views_equal_their_queries_after_stops_kills_and_large_transactions(books, monkeypatch):

@@ -271,8 +271,8 @@ class CircuitView(Member):
         maintainer = self.work.maintainer
         if not self._uses_clock or maintainer is None:
             return False
-        # While another thread captures the state, only a job may read it.
-        return not self.work.captured.is_set() or maintainer.is_due(now_ms)
+        # While another thread captures the state, or after that has failed, only a job may read it.
+        return not (self.work.captured.is_set() and self.work.is_intact) or maintainer.is_due(now_ms)
 
     @property
     def needs_upkeep(self) -> bool:

@@ -81,7 +81,7 @@ class ViewWork:
         self.cancellation = Cancellation()
         self.maintainer: Maintainer | None = None
         self.writer: ViewWriter | None = None
-        # Whether the last `advance` has succeeded, so that the maintainer's state belongs to the rows.
+        # Whether the maintainer's state is usable, and belongs to the rows.
         self.is_intact = False
         # The caller of `save` clears it.
         self.captured = threading.Event()
@@ -121,11 +121,11 @@ class ViewWork:
     ) -> Computed:
         writer = self._open_writer(sink)
         findings = [finding for name, state in after.items() for finding in _table_findings(state, self._used[name])]
-        self.is_intact = False
+        was_intact, self.is_intact = self.is_intact, False
         current = {name: state.snapshot for name, state in after.items()}
         if self.is_resumable:
             is_applied = self._resume(writer, current, now_ms)
-        elif before is not None and all(before[name].build_number == state.build_number for name, state in after.items()):
+        elif was_intact and before is not None and all(before[name].build_number == state.build_number for name, state in after.items()):
             is_applied = self._apply(writer, {name: state.snapshot for name, state in before.items()}, current, shared, now_ms)
         else:
             is_applied = False
@@ -205,6 +205,10 @@ class ViewWork:
                 checkpoint.remove()
                 return
             capture = checkpoint.capture(subject, self.writer, self.maintainer, self._state_number)
+        except StoreError:
+            # The state's database has closed itself.
+            self.is_intact = False
+            raise
         finally:
             self.captured.set()
         checkpoint.write(capture, pacer)
