@@ -178,7 +178,9 @@ def test_views_equal_their_queries_after_stops_kills_and_large_transactions(book
         "extremes": "SELECT id % 3 AS k, min(cents) AS low, count(DISTINCT other) AS n FROM @joined GROUP BY 1",
         "ranked": "SELECT DISTINCT ON (cents) cents, id FROM lines ORDER BY cents, id DESC",
     }
-    write(books, invoices=dict.fromkeys(range(1_000), 1), lines=dict.fromkeys(range(1_000), 2))
+    # The existing views get those limits too.
+    with books.stopped_server():
+        write(books, invoices=dict.fromkeys(range(1_000), 1), lines=dict.fromkeys(range(1_000), 2))
     for name, query in queries.items():
         books.run(f"CREATE MATERIALIZED VIEW @{name} AS {query}; REFRESH MATERIALIZED VIEW @{name}")
 
