@@ -8,8 +8,11 @@ from concurrent.futures import ThreadPoolExecutor
 import httpx
 import pytest
 
-from odradek.client import blocking
+from odradek.base.errors import StartRefused
+from odradek.client import NewTopic, blocking
+from odradek.client.services.core.usage import KEEPS_EVERYTHING
 from odradek.sql import SqlError, connect
+from odradek.sql.runtime.running.replacement import Replacement
 from odradek.sql.runtime.server import command_summary, services
 from odradek.sql.runtime.server.command_ledger import CommandLedger
 from odradek.sql.runtime.server.command_summary import definitions_of, live_origins
@@ -110,13 +113,119 @@ def test_servers_agree_on_the_commands_after_a_summary(start):
             assert_same_state(server, third)
 
 
+def switch(server):
+    """Complete the pending replacements, as their queries would."""
+    shared = server.engine.services
+
+    async def enter_phases():
+        for deployment in list(shared.state.replacements.values()):
+            replacement = Replacement(shared, server.engine.queries, deployment.query.id)
+            for phase in ("CATCHING_UP", "SWITCHING", "LIVE"):
+                await replacement._enter(phase, shared.state.deployments[deployment.query.id])
+
+    asyncio.run_coroutine_threadsafe(enter_phases(), shared.loop).result(TIMEOUT_S)
+
+
+def deploy(server, number):
+    """Replace a stream, a derived stream, a view and its reader. One replacement is cancelled."""
+    view = "CREATE OR REPLACE MATERIALIZED VIEW kept AS SELECT shop, SUM(amount + {}) AS total FROM sales GROUP BY shop"
+    extras = "".join(f", extra{extra} INT" for extra in range(number + 1))
+    run(server, STREAM.replace("CREATE", "CREATE OR REPLACE").replace("amount INT", f"amount INT{extras}"))
+    run(server, f"CREATE OR REPLACE STREAM large AS SELECT shop FROM sales WHERE amount > {number % 3}", view.format(number))
+    switch(server)
+    run(server, f"CREATE OR REPLACE MATERIALIZED VIEW top AS SELECT shop, total FROM kept WHERE total > {number}")
+    switch(server)
+    run(server, view.format(-1), view.format(number), "PAUSE ALL", "RESUME ALL", "PAUSE top")
+    run(server, "INSERT INTO copies WITH (QUERY_ID='mine') SELECT shop, amount FROM sales", "TERMINATE mine")
+
+
+def test_start_replays_the_same_commands_after_more_deployments(start, replayed):
+    counts = []
+    with start() as server:
+        run(server, STREAM, STREAM.replace("sales", "copies"))
+        for numbers in (range(5), range(5, 14)):
+            for number in numbers:
+                deploy(server, number)
+            save_summary(server)
+            replayed.clear()
+            with start() as other:
+                counts.append(len(replayed))
+                assert_same_state(server, other)
+
+    assert counts[0] == counts[1]
+
+
+def test_servers_agree_on_an_id_that_comes_up_again_after_a_failover(broker, start, monkeypatch):
+    """A mirror's copy of the command topic has no transaction markers, so new commands get the numbers of earlier ones."""
+    monkeypatch.setattr(command_summary, "RETIRED_MAX", 1)
+    with start() as server:
+        run(server, STREAM, *dropped_views(8))
+        cluster, topic = server.engine.services.cluster, server.engine.services.commands.topic
+        commands = asyncio.run_coroutine_threadsafe(cluster.all_records(topic), server.engine.services.loop).result(TIMEOUT_S)
+    with blocking.Admin(broker.bootstrap) as admin:
+        admin.delete_topics([topic]).all()
+        admin.create_topics({topic: NewTopic(1, 1, KEEPS_EVERYTHING)}).all()
+    with blocking.Producer(broker.bootstrap) as producer:
+        for command in commands:
+            producer.send(topic, command.value, key=command.key)
+    with start() as server:
+        run(server, "CREATE TYPE money AS INT")
+        for _ in range(2):
+            save_summary(server)
+            run(server, f"CREATE MATERIALIZED VIEW trial AS {TOTALS}")
+            with start() as other:
+                assert are_alike(definitions_of(server.engine.services.state), definitions_of(other.engine.services.state))
+            (deployment,) = server.engine.services.state.deployments.values()
+            assert deployment.application_id.endswith(f"_{deployment.record.number}" * 2)
+            run(server, "DROP MATERIALIZED VIEW trial")
+
+
+def test_summary_is_not_written_unless_a_check_passes(start, monkeypatch):
+    with start() as server:
+        run(server, STREAM, *dropped_views(1))
+        monkeypatch.setattr(command_summary, "are_alike", lambda first, second: False)
+        save_summary(server)
+        shared = server.engine.services
+
+        assert asyncio.run_coroutine_threadsafe(shared.summaries.load(), shared.loop).result(TIMEOUT_S) is None
+
+
+def test_summary_of_another_release_is_ignored(start, replayed, monkeypatch):
+    with start() as server:
+        run(server, STREAM, *dropped_views(1))
+        save_summary(server)
+        monkeypatch.setattr(command_summary, "__version__", "99.0.0")
+        replayed.clear()
+        with start():
+            assert len(replayed) == server.engine.services.state.command_count
+
+
+def test_server_does_not_start_if_the_topic_is_replaced_after_its_summary(start, monkeypatch):
+    apply_summary = services.Services._apply_summary
+
+    async def outdated(self, summary):
+        await apply_summary(self, summary)
+        self._last_command = summary.last_offset, "a command of the former topic"
+
+    with start() as server:
+        run(server, STREAM, *dropped_views(1))
+        save_summary(server)
+    monkeypatch.setattr(services.Services, "_apply_summary", outdated)
+
+    with pytest.raises(StartRefused, match="restored or replaced"), start():
+        pass
+
+
 def random_statement(rng):
     name, other = (f"v{number}" for number in rng.sample(range(4), 2))
-    parent = rng.choice(["sales", other])
+    parent = rng.choice(["sales", "sales", other])
+    total, extra = f"SUM(amount + {rng.randrange(3)})", rng.choice(["", "", "", ", COUNT(*) AS extra"])
     return rng.choice(
         [
             f"CREATE MATERIALIZED VIEW {name} AS SELECT shop, SUM(amount) AS amount FROM {parent} GROUP BY shop",
-            f"CREATE OR REPLACE MATERIALIZED VIEW {name} AS SELECT shop, SUM(amount + 1) AS amount FROM {parent} GROUP BY shop",
+            *[f"CREATE OR REPLACE MATERIALIZED VIEW {name} AS SELECT shop, {total} AS amount{extra} FROM {parent} GROUP BY shop"] * 5,
+            f"CREATE OR REPLACE STREAM {name} AS SELECT shop, amount FROM sales WHERE amount > {rng.randrange(3)}",
+            f"{rng.choice(['PAUSE', 'RESUME'])} {name}",
             f"CREATE OR REPLACE VIEW {name} AS SELECT shop, amount FROM {parent} WHERE amount > {rng.randrange(9)}",
             f"CREATE STREAM {name} AS SELECT shop, CAST(amount AS {rng.choice(['INT', 'money'])}) AS amount FROM {parent}",
             f"INSERT INTO {name} SELECT * FROM sales",
@@ -142,6 +251,8 @@ def test_summary_of_a_random_history_passes_its_check(start, replayed):
                 sql.execute(random_statement(rng))
             except SqlError:
                 continue
+            if rng.random() < 0.5:
+                switch(server)
             if number % 5 == 0:
                 save_summary(server)
         save_summary(server)
@@ -157,7 +268,7 @@ def test_summary_that_fails_its_check_keeps_the_earlier_commands(start, replayed
     with start() as server:
         run(server, STREAM, f"CREATE MATERIALIZED VIEW kept AS {TOTALS}", "PAUSE ALL")
         with monkeypatch.context() as faulty:
-            faulty.setattr(CommandLedger, "needed", lambda self, all_before: self.entries[:-1])
+            faulty.setattr(CommandLedger, "needed", lambda self, all_before, keeps_revisions: self.entries[:-1])
             save_summary(server)
         run(server, *dropped_views(2))
         save_summary(server)

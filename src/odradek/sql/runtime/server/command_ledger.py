@@ -11,6 +11,7 @@ The ledger finds the commands that the current state still needs. It is pure.
 
 A *definition* is one life of a relation, a type, an index, a source, a sink or an INSERT query, from its creation to its removal. A command
 is needed if it has changed a needed definition. A definition is needed if it exists, or if a needed command has created or read it.
+`command_revisions` finds the replacements and pauses that later ones have superseded.
 `command_summary` checks the result by replaying it, so a dependency that this module misses costs time, but never changes the state.
 """
 
@@ -23,6 +24,7 @@ from itertools import count
 from typing import Final, NamedTuple, TypeAlias, final
 
 from odradek.sql.language.syntax.statements import CreatePlainView
+from odradek.sql.runtime.server.command_revisions import Revisions
 from odradek.sql.runtime.server.state import CommandRecord, Outcome, State, maintained_source
 from odradek.sql.runtime.server.state_comparison import are_alike
 
@@ -35,12 +37,13 @@ _PERMANENT: Final = 0
 
 
 class Entry(NamedTuple):
-    """A command. `changed` and `required` have the numbers of definitions."""
+    """A command. `changed` and `required` have the numbers of definitions and revisions. `revised` has a revision's definitions."""
 
     offset: int
     id: str
     changed: tuple[int, ...]
     required: tuple[int, ...]
+    revised: tuple[int, ...] = ()
 
 
 @final
@@ -49,6 +52,7 @@ class CommandLedger:
         self.entries: list[Entry] = []
         self._numbers: dict[_Name, int] = {}
         self._new_numbers = count(_PERMANENT + 1)
+        self._revisions = Revisions(self._new_numbers)
 
     def add(self, offset: int, record: CommandRecord, before: State, outcome: Outcome) -> None:
         """Note a command that has led from `before` to `outcome`."""
@@ -56,32 +60,39 @@ class CommandLedger:
         names = set(_changed_names(before, after))
         required = self._known(_read_names(record, before, outcome))
         changed = self._known(names)
+        links = self._revisions.add(record, before, outcome, {numbers[name]: name[1] for name in names if name in numbers}, required)
+        required |= links.required
+        if links.changed:
+            self.entries.append(Entry(offset, record.id, links.changed, tuple(required), tuple(changed)))
+            return
         if outcome.command is not None and outcome.command.renamed is not None:
             old_name, new_name = outcome.command.renamed
             numbers["relation", new_name] = numbers.pop(("relation", old_name), _PERMANENT)
             required.add(numbers["relation", new_name])
         for name in sorted(names):
             if not _exists(name, after):
-                numbers.pop(name, None)
+                self._revisions.forget(numbers.pop(name, _PERMANENT))
             elif name not in numbers or _is_redefined(name, record, after):
+                self._revisions.forget(numbers.get(name, _PERMANENT))
                 numbers[name] = next(self._new_numbers)
                 changed.add(numbers[name])
                 required.add(numbers[name])
-        if after.is_terminated or _has_reusable_id(outcome):
+        if after.is_terminated:
             changed.add(_PERMANENT)
         self.entries.append(Entry(offset, record.id, tuple(changed), tuple(required)))
 
     def _known(self, names: Iterable[_Name]) -> set[int]:
         return {self._numbers[name] for name in names if name in self._numbers}
 
-    def needed(self, all_before: int) -> list[Entry]:
+    def needed(self, all_before: int, *, keeps_revisions: bool) -> list[Entry]:
         """The needed commands, in order. They include all commands before the offset `all_before`."""
         entries_by_definition = defaultdict[int, list[Entry]](list)
         for entry in self.entries:
-            for number in entry.changed:
+            for number in (entry.changed + entry.revised) if keeps_revisions else entry.changed:
                 entries_by_definition[number].append(entry)
         found = {entry.offset: entry for entry in self.entries if entry.offset < all_before}
-        pending = [_PERMANENT, *self._numbers.values(), *(number for entry in found.values() for number in entry.required)]
+        pending = [_PERMANENT, *self._numbers.values(), *self._revisions.needed()]
+        pending += [number for entry in found.values() for number in entry.required]
         while pending:
             for entry in entries_by_definition.pop(pending.pop(), ()):
                 if entry.offset not in found:
@@ -138,14 +149,6 @@ def _is_redefined(name: _Name, record: CommandRecord, after: State) -> bool:
     """Unlike any other replacement, that of a plain view takes nothing from its predecessor."""
     statement, defining_record = after.statements.get(name, (None, None))
     return defining_record is record and isinstance(statement, CreatePlainView)
-
-
-def _has_reusable_id(outcome: Outcome) -> bool:
-    """An application id without its command's number can come up again, and then depends on the ids before it."""
-    if outcome.query_id is None:
-        return False
-    deployment = outcome.state.deployments[outcome.query_id]
-    return not deployment.application_id.endswith(f"_{deployment.record.number}") or "QUERY_ID" in deployment.query.statement.upper()
 
 
 def _read_names(record: CommandRecord, before: State, outcome: Outcome) -> Iterator[_Name]:

@@ -4,9 +4,9 @@ A *summary* lists the commands that are still needed up to some command, and has
 
     {"lastOffset": 64008, "lastId": "9f..", "commandCount": 32005, "offsets": [0, 4, 6], "retired": {...}, "origins": {...}, ...}
 
-A start replays those three commands, and then follows the topic after offset 64008. A summary is only a cache. It has no plans, so a later
-release can use it. The command topic stays whole, so an earlier release ignores it. If it is missing or belongs to another history of the
-topic, the start replays everything. Any server may write one, after it has checked that the summary gives its own state.
+A start replays those three commands, and then follows the topic after offset 64008. A summary is only a cache, and the command topic stays
+whole. If the summary is missing, or belongs to another release or another history of the topic, the start replays everything.
+Any server may write one, after it has checked that the summary gives its own state. That check holds only for the release that made it.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ import asyncio
 import gzip
 import hashlib
 import logging
+import re
 import zlib
 from bisect import bisect_left
 from collections.abc import AsyncGenerator, Callable, Collection, Iterable, Mapping, Sequence
@@ -24,6 +25,7 @@ from typing import Any, Final, NamedTuple, TypeAlias, final
 
 import msgspec
 
+from odradek import __version__
 from odradek.base.errors import OdradekError
 from odradek.client import ConsumerRecord, NewTopic, TopicPartition
 from odradek.client.consumer.newest_records import newest_records
@@ -33,7 +35,7 @@ from odradek.sql.errors import SqlError
 from odradek.sql.runtime.server.cluster import Cluster
 from odradek.sql.runtime.server.command_ledger import CommandLedger, Entry
 from odradek.sql.runtime.server.settings import INTERNAL_PREFIX
-from odradek.sql.runtime.server.state import CommandRecord, Outcome, State, decode_record
+from odradek.sql.runtime.server.state import APPLICATION_ID_LENGTH_MAX, CommandRecord, Outcome, State, decode_record
 from odradek.sql.runtime.server.state_comparison import are_alike
 
 log = logging.getLogger("odradek.sql")
@@ -47,6 +49,7 @@ SAVED_MIN: Final = 50
 _SAVED_SHARE_MIN: Final = 0.25
 # A server that was down deletes the local state of this many queries that were terminated meanwhile.
 RETIRED_MAX: Final = 1_000
+_NUMBERED_QUERY_ID: Final = re.compile(r"(?:(?:VIEW|CSAS|CTAS|CST)_.*|INSERTQUERY)_(\d+)")
 _KEY: Final = b"summary"
 _TOPIC_SETTINGS: Final = {"cleanup.policy": "compact", "segment.bytes": str(8 << 20)}
 
@@ -54,6 +57,7 @@ _TOPIC_SETTINGS: Final = {"cleanup.policy": "compact", "segment.bytes": str(8 <<
 class Summary(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """It covers the commands up to the one with `last_id`. `digest` identifies those at `offsets`."""
 
+    release: str
     last_offset: int
     last_id: str
     command_count: int
@@ -65,9 +69,13 @@ class Summary(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     origins: dict[str, frozenset[str]]
     statuses: Statuses
 
+    def prepared(self, state: State, record: CommandRecord) -> State:
+        """The state to which a needed command is applied. A running query has avoided only ids that are still in use, or retired."""
+        return replace(state, command_count=record.sequence, retired=self.retired)
+
     def completed(self, state: State) -> State:
         """Add what the omitted commands have left to the state after the needed ones."""
-        return replace(state, command_count=self.command_count, retired={**state.retired, **self.retired}, origins=self.origins)
+        return replace(state, command_count=self.command_count, retired=self.retired, origins=self.origins)
 
 
 class Replayed(NamedTuple):
@@ -104,6 +112,8 @@ class CommandSummaries:
             summary = msgspec.json.decode(gzip.decompress(records[-1].value or b""), type=Summary)
         except (OSError, EOFError, zlib.error, msgspec.DecodeError) as error:
             raise SqlError(f"the last record of {self.topic} is not a summary: {error}") from error
+        if summary.release != __version__:
+            raise SqlError(f"release {summary.release} has written it")
         self._all_before = summary.all_before
         return summary
 
@@ -130,19 +140,23 @@ class CommandSummaries:
         entries = list(self.ledger.entries)
         if len(entries) < self._due_count:
             return
-        needed = self.ledger.needed(self._all_before)
+        needed = self.ledger.needed(self._all_before, keeps_revisions=False)
         saved_min = max(SAVED_MIN, round(_SAVED_SHARE_MIN * len(needed)))
         if len(entries) - len(needed) < saved_min:
             self._due_count = len(entries) + SAVED_MIN // 5
             return
         # A failed attempt is repeated only after further commands.
         self._due_count = len(entries) + saved_min
+        with_revisions = self.ledger.needed(self._all_before, keeps_revisions=True)
+        candidates = [(needed, self._all_before), (with_revisions, self._all_before), (entries, replayed.offset + 1)]
         try:
-            summary = await self._summary_of(replayed, needed)
-            if not await self._gives_state(summary, replayed.state, replay):
-                log.info("the earlier commands cannot be omitted, so each start replays them", extra={"offset": replayed.offset})
-                self._all_before, needed = replayed.offset + 1, entries
-                summary = await self._summary_of(replayed, needed)
+            for needed, all_before in candidates:
+                summary = await self._summary_of(replayed, needed, all_before)
+                if await self._gives_state(summary, replayed.state, replay):
+                    break
+                log.info("some commands cannot be omitted, so each start replays them", extra={"offset": replayed.offset})
+            else:
+                raise SqlError("its commands do not give this server's definitions")
             await self._write(summary)
         except (OdradekError, TimeoutError) as error:
             log.warning(
@@ -150,20 +164,23 @@ class CommandSummaries:
                 extra={"topic": self.topic, "reason": str(error) or "timed out"},
             )
             return
+        self._all_before = summary.all_before
         self.ledger.forget({entry.offset for entry in entries} - {entry.offset for entry in needed})
         self._due_count = len(needed) + saved_min
 
-    async def _summary_of(self, replayed: Replayed, needed: Sequence[Entry]) -> Summary:
+    async def _summary_of(self, replayed: Replayed, needed: Sequence[Entry], all_before: int) -> Summary:
         state, topics = replayed.state, await self._cluster.topic_names()
         recent = set(list(state.retired)[-RETIRED_MAX:])
         kept = recent | await self._cluster.applications_with_remains(state.retired, topics)
+        kept |= _contested_ids(state, f"{self._cluster.settings.topic_prefix}query_", replayed.offset)
         return Summary(
+            release=__version__,
             last_offset=replayed.offset,
             last_id=replayed.id,
             command_count=state.command_count,
             offsets=[entry.offset for entry in needed],
             digest=_digest(entry.id for entry in needed),
-            all_before=self._all_before,
+            all_before=all_before,
             retired={application_id: has_subjects for application_id, has_subjects in state.retired.items() if application_id in kept},
             origins=live_origins(state.origins, {*topics, *(source.topic for source in state.catalog.sources.values())}, self._log_topic),
             statuses=replayed.statuses,
@@ -174,7 +191,7 @@ class CommandSummaries:
         async with aclosing(self.commands(summary)) as commands:
             async for _, record in commands:
                 try:
-                    state = (await asyncio.to_thread(replay, replace(state, command_count=record.sequence), record)).state
+                    state = (await asyncio.to_thread(replay, summary.prepared(state, record), record)).state
                 except Exception:
                     # It depends on an omitted command, and the planner can fail in any way on a state that never existed.
                     return False
@@ -186,6 +203,23 @@ class CommandSummaries:
             if not await cluster.partitions([self.topic]):
                 await cluster.create_topic(self.topic, NewTopic(1, await cluster.internal_replicas(), _TOPIC_SETTINGS))
             await cluster.producer.send(self.topic, gzip.compress(msgspec.json.encode(summary)), key=_KEY, partition=0)
+
+
+def _contested_ids(state: State, prefix: str, last_offset: int) -> set[str]:
+    """The retired application ids that a running query has avoided, or that a later one could get again.
+
+    A generated id ends with its command's offset. That can come up again in a mirror's copy of the topic, whose offsets are lower.
+    """
+    contested = set()
+    for deployment in state.deployments.values():
+        application_id = deployment.application_id
+        contested |= {application_id[: separator.start()] for separator in re.finditer("_", application_id)}
+    prefix = re.sub(r"[^a-zA-Z0-9._-]", "_", prefix)
+    for application_id in state.retired:
+        numbered = _NUMBERED_QUERY_ID.fullmatch(application_id.removeprefix(prefix))
+        if numbered is None or int(numbered[1]) > last_offset or len(application_id) == APPLICATION_ID_LENGTH_MAX:
+            contested.add(application_id)
+    return {application_id for application_id in contested if application_id in state.retired}
 
 
 def definitions_of(state: State) -> State:

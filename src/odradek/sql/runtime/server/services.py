@@ -173,6 +173,10 @@ class Services:
         skipped_offsets, self._next_offset = stored.offset - self._next_offset, stored.offset + 1
         try:
             record = decode_record(stored.value)
+            if skipped_offsets < 0:
+                if (stored.offset, record.id) != self._last_command:
+                    raise SqlError("the topic was restored or replaced during the start; restart this server")
+                return
             # A command and its commit marker take two offsets. If the missing commands cannot have been here, none was lost.
             if 2 * (record.sequence - self.state.command_count) > skipped_offsets:
                 extra = {"offset": stored.offset, "statement": record.statement}
@@ -199,7 +203,7 @@ class Services:
         self.adopt(outcome, stored.timestamp_ms, record.owner)
 
     async def _load_summary(self) -> int:
-        """Return the offset of the first command that remains to be replayed."""
+        """Return the offset at which to continue. It is that of the summary's last command, by which the reader notices a restore."""
         # An earlier call may have been interrupted.
         self._forget_commands()
         try:
@@ -208,12 +212,12 @@ class Services:
         except Exception as error:
             log.info("the summary of the commands cannot be used, so all are replayed", extra={"reason": str(error)})
             self._forget_commands()
-        return self._next_offset
+        return max(self._last_command[0], 0)
 
     async def _apply_summary(self, summary: Summary) -> None:
         async with aclosing(self.summaries.commands(summary)) as commands:
             async for stored, record in commands:
-                self._apply(stored, record, self._replay(replace(self.state, command_count=record.sequence), record))
+                self._apply(stored, record, self._replay(summary.prepared(self.state, record), record))
                 await asyncio.sleep(0)
         self.state, self.statuses = summary.completed(self.state), dict(summary.statuses)
         self._last_command = summary.last_offset, summary.last_id

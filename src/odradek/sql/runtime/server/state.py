@@ -77,7 +77,7 @@ _CONTROL_MESSAGES: Final = {
     "REPARTITION": "Query repartitioned.",
 }
 # This leaves space for the suffixes of internal topics, whose names can have 249 characters.
-_APPLICATION_ID_LENGTH_MAX: Final = 170
+APPLICATION_ID_LENGTH_MAX: Final = 170
 
 # `engine.replacement` describes the phases of a view's replacement. Any other query is LIVE.
 Phase: TypeAlias = Literal["BACKFILLING", "CATCHING_UP", "SWITCHING", "LIVE"]
@@ -328,7 +328,7 @@ def _deployed(state: State, query: PersistentQuery, record: CommandRecord, prefi
         record = replaced.record if _definition(query, record) == _definition(replaced.query, replaced.record) else record
         return replace(replaced, query=query, record=record, uses_registry=uses_registry, needs=needs)
     exact = f"{prefix}query_{query.id}"
-    application_id = re.sub(r"[^a-zA-Z0-9._-]", "_", exact)[:_APPLICATION_ID_LENGTH_MAX]
+    application_id = re.sub(r"[^a-zA-Z0-9._-]", "_", exact)[:APPLICATION_ID_LENGTH_MAX]
     taken = {one.application_id for one in state.deployments.values()}
     while application_id in taken or application_id in state.retired:
         application_id += f"_{record.number}"

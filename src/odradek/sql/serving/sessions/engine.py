@@ -154,7 +154,8 @@ class Engine:
                 await stack.enter_async_context(repeating(self._check_access, _ACCESS_CHECK_S))
                 # A server that is not upgraded yet can still create views.
                 await stack.enter_async_context(repeating(services.plans.save, _PLANS_SAVE_S))
-            await stack.enter_async_context(repeating(services.save_summary, _SUMMARY_SAVE_S))
+                # An embedded engine may not see all topics and groups, whose names decide what a summary keeps.
+                await stack.enter_async_context(repeating(services.save_summary, _SUMMARY_SAVE_S))
             reloading = asyncio.create_task(self._reload_after_restores(), name="sql restores")
             stack.push_async_callback(asyncio.wait, [reloading])
             stack.callback(reloading.cancel)
