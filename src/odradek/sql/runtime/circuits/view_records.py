@@ -112,7 +112,7 @@ class RecordEncoder:
         spool, omitted = Spool(shape.partition_count), Counter[str]()
         for page in cancellation.paced(changed.pairs(self._names)):
             for old, new in page:
-                record = None if new is None else self._record(new, shape, omitted)
+                record = None if new is None else self.record(new, shape, omitted)
                 old_key = None if old is None else self._key(old)
                 # A number in a key can change its spelling.
                 if old_key is not None and (record is None or record[0] != old_key):
@@ -128,7 +128,7 @@ class RecordEncoder:
         with closing(_Comparison(shape.partition_count)) as comparison:
             comparison.read(pages)
             for row in self._all_rows(snapshot, cancellation):
-                comparison.require(self._record(row, shape, comparison.omitted))
+                comparison.require(self.record(row, shape, comparison.omitted))
             return comparison.records(cancellation)
 
     def later_corrections(
@@ -144,7 +144,7 @@ class RecordEncoder:
             comparison.read(pages)
             for page in cancellation.paced(difference(earlier, snapshot).pairs(self._names)):
                 for old, new in page:
-                    record = None if new is None else self._record(new, shape, comparison.omitted)
+                    record = None if new is None else self.record(new, shape, comparison.omitted)
                     old_key = None if old is None else self._key(old)
                     if old_key is not None and (record is None or record[0] != old_key):
                         comparison.note_earlier_key(old_key)
@@ -152,7 +152,7 @@ class RecordEncoder:
             # A row may have changed in the topic, and then have changed back.
             for row in self._possible_rows(comparison.unmatched_keys(), snapshot, cancellation):
                 if comparison.is_unmatched(self._key(row) or b""):
-                    comparison.require(self._record(row, shape, Counter()))
+                    comparison.require(self.record(row, shape, Counter()))
             return comparison.records(cancellation)
 
     def _all_rows(self, snapshot: TableSnapshot, cancellation: Cancellation) -> Iterator[Row]:
@@ -178,7 +178,7 @@ class RecordEncoder:
             return self._write_key(row[: self._key_width])
         return None
 
-    def _record(self, row: Row, shape: TopicShape, omitted: Counter[str]) -> tuple[bytes, bytes | None] | None:
+    def record(self, row: Row, shape: TopicShape, omitted: Counter[str]) -> tuple[bytes, bytes | None] | None:
         try:
             key, value = self._write_key(row[: self._key_width]) or b"", self._write_value(self._selected(row))
         except FormatError as error:

@@ -28,10 +28,11 @@ _MARKER_WAITS_S: Final = (0.0, 0.01, 0.05, 0.2, 1.0)
 
 
 class PublishedRows(NamedTuple):
-    """The records replace those before `ends`."""
+    """The records replace those before `ends`. They are the rows of a commit only together with the records up to `floor`."""
 
     pages: Iterator[list[ConsumerRecord]]
     ends: Offsets
+    floor: Offsets
 
 
 async def published_rows(
@@ -69,11 +70,11 @@ async def published_rows(
     for wait_s in () if records.omitted else _MARKER_WAITS_S:
         await asyncio.sleep(wait_s)
         if has_reached(await stable_ends(services, partitions), ends):
-            return PublishedRows(_pages(view.topic, records), ends)
+            return PublishedRows(pages_of(view.topic, records), ends, ends)
     return None
 
 
-def _pages(topic: str, records: Records) -> Iterator[list[ConsumerRecord]]:
+def pages_of(topic: str, records: Records) -> Iterator[list[ConsumerRecord]]:
     next_offsets = Counter[int]()
     for spool in records.spools:
         for encoded in spool.pages():

@@ -41,6 +41,7 @@ from odradek.sql.serving.subscriptions.generation import Generation, confirmed_g
 from odradek.sql.serving.subscriptions.position import Offsets, Position
 from odradek.sql.serving.subscriptions.published_rows import published_rows
 from odradek.sql.serving.subscriptions.staged_changes import ChangeDecoder, StagedChanges
+from odradek.sql.serving.subscriptions.stored_rows import stored_rows
 from odradek.sql.serving.subscriptions.table_commits import TableCommits
 from odradek.sql.serving.subscriptions.topic_commits import TopicCommits
 from odradek.sql.user_threads import thread_of
@@ -218,6 +219,8 @@ class SharedReader:
             findings.append(unstorable_finding(source.name))
         is_view = source.view is not None
         published = await published_rows(self._engine, source, topic_id, self._partitions, limit) if is_view else None
+        if is_view and published is None:
+            published = await stored_rows(self._engine, self.generation, self._partitions, limit)
         async with open_topic(services.cluster.new_consumer(extra=_READING), self._partitions) as topic:
             skips_replaced = is_view and not self._is_for_resuming and sum(topic.ends.values()) > limit.spare_offsets
             yield TopicCommits(services.cluster, topic, decoder, findings, published, skips_replaced=skips_replaced)

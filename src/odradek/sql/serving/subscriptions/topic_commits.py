@@ -49,10 +49,12 @@ class TopicCommits:
         self._skips_replaced = skips_replaced
         self._published_pages = None if published is None else published.pages
         self._fetched = FetchedOffsets((0,) * len(self._partitions) if published is None else published.ends)
+        floor = self._in_order(topic.ends)
         if published is not None:
+            floor = tuple(map(max, floor, published.floor))
             for partition, end in zip(self._partitions, published.ends, strict=True):
                 self._consumer.seek(partition, end)
-        self._commits = KafkaCommits(self._in_order(topic.ends))
+        self._commits = KafkaCommits(floor)
         topic.history.on_batches = self._on_batches
 
     @property
