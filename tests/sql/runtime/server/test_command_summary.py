@@ -180,6 +180,21 @@ def test_servers_agree_on_an_id_that_comes_up_again_after_a_failover(broker, sta
             run(server, "DROP MATERIALIZED VIEW trial")
 
 
+def test_query_id_may_look_like_that_of_a_view_unless_the_view_has_existed(start, monkeypatch):
+    monkeypatch.setattr(command_summary, "RETIRED_MAX", 1)
+    insert = "INSERT INTO copies WITH (QUERY_ID='{}') SELECT * FROM sales"
+    with start() as server:
+        run(server, STREAM, STREAM.replace("sales", "copies"), insert.format("view_events_1"), "TERMINATE view_events_1", *dropped_views(2))
+        save_summary(server)
+        with start() as other:
+            with pytest.raises(SqlError, match="reserved for the materialized view TRIAL"):
+                run(other, insert.format("view_trial_10"))
+            run(other, insert.format("view_events_1"))
+            wait_until(lambda: server.engine.services.state.deployments)
+
+            assert are_alike(definitions_of(server.engine.services.state), definitions_of(other.engine.services.state))
+
+
 def test_summary_is_not_written_unless_a_check_passes(start, monkeypatch):
     with start() as server:
         run(server, STREAM, *dropped_views(1))

@@ -249,9 +249,6 @@ def _insert(statement: InsertSelect, text: str, catalog: Catalog, facts: Facts, 
         raise SqlError(f"Cannot insert into read-only stream: {name}", position)
     own_id = WithClause(statement.properties, frozenset({"QUERY_ID"})).text("QUERY_ID")
     query_id = f"INSERTQUERY_{number}" if own_id is None else _checked_id(own_id.upper(), catalog)
-    # A server forgets the ids of views that were dropped long ago, so servers would disagree on whether this one was used.
-    if not facts.is_replay and re.fullmatch(r"VIEW_.*_\d+", query_id):
-        raise SqlError(f"Query IDs of the form VIEW_name_number are reserved for materialized views. Got '{query_id}'.")
     # The sink's TIMESTAMP property says how to read it. As in ksqlDB, it does not set the timestamps of inserted records.
     plan = persistent_plan(fitted_to(sink, plan_persistent(statement.query, name, catalog, facts)), replace(sink, timestamp=None))
     query = PersistentQuery(query_id, "INSERT", text, plan.sources, name, plan)

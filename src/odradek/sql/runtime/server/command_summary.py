@@ -15,7 +15,6 @@ import asyncio
 import gzip
 import hashlib
 import logging
-import re
 import zlib
 from bisect import bisect_left
 from collections.abc import AsyncGenerator, Callable, Collection, Iterable, Mapping, Sequence
@@ -34,8 +33,9 @@ from odradek.sql.engines.adhoc.raw_records import records_at
 from odradek.sql.errors import SqlError
 from odradek.sql.runtime.server.cluster import Cluster
 from odradek.sql.runtime.server.command_ledger import CommandLedger, Entry
+from odradek.sql.runtime.server.retired_ids import RetiredIds
 from odradek.sql.runtime.server.settings import INTERNAL_PREFIX
-from odradek.sql.runtime.server.state import APPLICATION_ID_LENGTH_MAX, CommandRecord, Outcome, State, decode_record
+from odradek.sql.runtime.server.state import CommandRecord, Outcome, State, decode_record
 from odradek.sql.runtime.server.state_comparison import are_alike
 
 log = logging.getLogger("odradek.sql")
@@ -49,7 +49,6 @@ SAVED_MIN: Final = 50
 _SAVED_SHARE_MIN: Final = 0.25
 # A server that was down deletes the local state of this many queries that were terminated meanwhile.
 RETIRED_MAX: Final = 1_000
-_NUMBERED_QUERY_ID: Final = re.compile(r"(?:(?:VIEW|CSAS|CTAS|CST)_.*|INSERTQUERY)_(\d+)")
 _KEY: Final = b"summary"
 _TOPIC_SETTINGS: Final = {"cleanup.policy": "compact", "segment.bytes": str(8 << 20)}
 
@@ -66,6 +65,7 @@ class Summary(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     # A check has failed, so the commands before this offset all count as needed.
     all_before: int = 0
     retired: dict[str, bool]
+    view_names: list[str]
     origins: dict[str, frozenset[str]]
     statuses: Statuses
 
@@ -89,11 +89,12 @@ class Replayed(NamedTuple):
 
 @final
 class CommandSummaries:
-    """The summaries of one history of a command topic. The owner adds each command that it applies to `ledger`."""
+    """The summaries of one history of a command topic. The owner adds each command that it applies to `ledger` and `retired_ids`."""
 
     def __init__(self, cluster: Cluster, command_topic: str, log_topic: str) -> None:
         self.topic = f"{cluster.settings.topic_prefix}_command_summary"
         self.ledger = CommandLedger()
+        self.retired_ids = RetiredIds(cluster.settings.topic_prefix)
         self._cluster = cluster
         self._commands = TopicPartition(command_topic, 0)
         self._log_topic = log_topic
@@ -115,6 +116,7 @@ class CommandSummaries:
         if summary.release != __version__:
             raise SqlError(f"release {summary.release} has written it")
         self._all_before = summary.all_before
+        self.retired_ids.add_view_names(summary.view_names)
         return summary
 
     async def commands(self, summary: Summary) -> AsyncGenerator[tuple[ConsumerRecord, CommandRecord]]:
@@ -172,7 +174,7 @@ class CommandSummaries:
         state, topics = replayed.state, await self._cluster.topic_names()
         recent = set(list(state.retired)[-RETIRED_MAX:])
         kept = recent | await self._cluster.applications_with_remains(state.retired, topics)
-        kept |= _contested_ids(state, f"{self._cluster.settings.topic_prefix}query_", replayed.offset)
+        kept |= self.retired_ids.contested(state, replayed.offset)
         return Summary(
             release=__version__,
             last_offset=replayed.offset,
@@ -182,6 +184,7 @@ class CommandSummaries:
             digest=_digest(entry.id for entry in needed),
             all_before=all_before,
             retired={application_id: has_subjects for application_id, has_subjects in state.retired.items() if application_id in kept},
+            view_names=sorted(self.retired_ids.view_names),
             origins=live_origins(state.origins, {*topics, *(source.topic for source in state.catalog.sources.values())}, self._log_topic),
             statuses=replayed.statuses,
         )
@@ -203,23 +206,6 @@ class CommandSummaries:
             if not await cluster.partitions([self.topic]):
                 await cluster.create_topic(self.topic, NewTopic(1, await cluster.internal_replicas(), _TOPIC_SETTINGS))
             await cluster.producer.send(self.topic, gzip.compress(msgspec.json.encode(summary)), key=_KEY, partition=0)
-
-
-def _contested_ids(state: State, prefix: str, last_offset: int) -> set[str]:
-    """The retired application ids that a running query has avoided, or that a later one could get again.
-
-    A generated id ends with its command's offset. That can come up again in a mirror's copy of the topic, whose offsets are lower.
-    """
-    contested = set()
-    for deployment in state.deployments.values():
-        application_id = deployment.application_id
-        contested |= {application_id[: separator.start()] for separator in re.finditer("_", application_id)}
-    prefix = re.sub(r"[^a-zA-Z0-9._-]", "_", prefix)
-    for application_id in state.retired:
-        numbered = _NUMBERED_QUERY_ID.fullmatch(application_id.removeprefix(prefix))
-        if numbered is None or int(numbered[1]) > last_offset or len(application_id) == APPLICATION_ID_LENGTH_MAX:
-            contested.add(application_id)
-    return {application_id for application_id in contested if application_id in state.retired}
 
 
 def definitions_of(state: State) -> State:

@@ -196,6 +196,7 @@ class Services:
 
     def _apply(self, stored: ConsumerRecord, record: CommandRecord, outcome: Outcome) -> None:
         self.summaries.ledger.add(stored.offset, record, self.state, outcome)
+        self.summaries.retired_ids.add(outcome)
         self._last_command = stored.offset, record.id
         if VIEW_PLAN not in record.facts:
             self.plans.note(record.id, outcome)

@@ -357,6 +357,7 @@ class Writer:
                 if outcome.command is not None and outcome.command.warning is not None:
                     results.append(Written(outcome, None))
                     continue
+                services.summaries.retired_ids.check_new_query(outcome)
                 if isinstance(change.statement, TransferOwner):
                     audit_transfer(change.permissions, state, outcome.state)
                 else:
