@@ -47,6 +47,8 @@ INVALID_COLUMN_REFERENCE: Final = "42P10"
 INDETERMINATE_TYPE: Final = "42P18"
 INVALID_RECURSION: Final = "42P19"
 WINDOWING_ERROR: Final = "42P20"
+# Drivers and pools retry on another connection after this.
+ADMIN_SHUTDOWN: Final = "57P01"
 # A source cannot read a table of its database. PostgreSQL has this class for foreign tables.
 UNREADABLE_TABLE: Final = "HV00R"
 

@@ -506,9 +506,8 @@ def _is_rejection(error):
     """A read may be rejected during a fault, but must never be wrong."""
     if isinstance(error, psycopg.OperationalError | ServerUnreachable) or "cannot reach a schema registry" in str(error):
         return True
-    if "The server is shutting down" in str(error):
-        return True
-    return (sqlstate_of(error) if isinstance(error, SqlError) else error.sqlstate) in (INCOMPLETE, psycopg.errors.UndefinedTable.sqlstate)
+    sqlstate = sqlstate_of(error) if isinstance(error, SqlError) else error.sqlstate
+    return sqlstate in (INCOMPLETE, psycopg.errors.UndefinedTable.sqlstate, psycopg.errors.AdminShutdown.sqlstate)
 
 
 def main():

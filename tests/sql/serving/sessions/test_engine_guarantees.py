@@ -66,8 +66,9 @@ def test_a_pull_query_that_is_stopped_fails_instead_of_looking_complete(broker, 
         for query in ("SELECT * FROM s", "SELECT * FROM s ORDER BY n", "SELECT * FROM s EMIT CHANGES"):
             result = sql.execute(query)
             sql.backend._engine.services.activity.stop_all()
-            with pytest.raises(SqlError, match="server is shutting down"):
+            with pytest.raises(SqlError, match="server is shutting down") as stopped:
                 result.fetchall()
+            assert stopped.value.sqlstate == "57P01"
 
 
 def test_a_replaced_query_keeps_its_state_and_its_variables_and_functions_after_a_restart(broker, service, tmp_path):

@@ -24,6 +24,7 @@ from odradek.sql.language.syntax.statements import Statement
 from odradek.sql.results import Rows
 from odradek.sql.runtime.server.errors import Forbidden, Interrupted, Unavailable
 from odradek.sql.runtime.server.query_metrics import Outcome, QueryMetrics, StatementCounts
+from odradek.sql.sqlstates import ADMIN_SHUTDOWN
 from odradek.web.access.caller import Caller
 
 SESSIONS: Final = Metric("odradek_sql_sessions", ("state",), "The PostgreSQL connections and the running HTTP requests.")
@@ -278,7 +279,7 @@ class Activity:
 
     def stop_all(self, reason: str = "The server is shutting down") -> None:
         for query in list(self.queries.values()):
-            query.stop(Unavailable(f"{reason}, so the result is incomplete."))
+            query.stop(Unavailable(f"{reason}, so the result is incomplete.", sqlstate=ADMIN_SHUTDOWN))
 
     def sweep(self) -> None:
         """Stop the queries whose users have lost their access, and release stopped ones, even if their clients do not read."""

@@ -38,7 +38,7 @@ from odradek.sql.serving.postgres.messages import Body, PostgresError, message, 
 from odradek.sql.serving.postgres.portal import Portal, Prepared, check_as_described, each_format, row_description, values_encoder
 from odradek.sql.serving.postgres.result_values import column_name
 from odradek.sql.serving.postgres.reused_plans import ReusedPlans
-from odradek.sql.sqlstates import sqlstate_of
+from odradek.sql.sqlstates import ADMIN_SHUTDOWN, sqlstate_of
 
 log = logging.getLogger(__name__)
 
@@ -108,7 +108,7 @@ class Connection:
                     query.cancel()
 
     def terminate(self) -> None:
-        self._end(PostgresError(messages.ADMIN_SHUTDOWN, "terminating connection due to administrator command", is_fatal=True))
+        self._end(PostgresError(ADMIN_SHUTDOWN, "terminating connection due to administrator command", is_fatal=True))
 
     def status(self) -> ClientStatus:
         backend = self._backend

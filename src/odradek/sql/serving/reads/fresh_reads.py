@@ -36,6 +36,7 @@ from odradek.sql.runtime.server.permissions import Permissions
 from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.settings import DENIED_OVERRIDES, OWN_WRITES, OWN_WRITES_POSITION, OWN_WRITES_TIMEOUT_MS, SqlSettings
 from odradek.sql.serving.reads.database_reads import DatabaseReads
+from odradek.sql.sqlstates import ADMIN_SHUTDOWN
 
 # A source that has restarted may never respond to an earlier request.
 _RESEND_S: Final = 5.0
@@ -70,7 +71,7 @@ class _Barrier:
                 await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
                 if task.done() and not waiter.done():
                     if task.cancelled():
-                        raise Unavailable("The server is shutting down.")
+                        raise Unavailable("The server is shutting down.", sqlstate=ADMIN_SHUTDOWN)
                     task.result()
             return waiter.result()
         finally:

@@ -15,6 +15,7 @@ from odradek.sql.runtime.server.settings import PUSH_MAX, SUBSCRIPTIONS_MAX, USE
 from odradek.sql.serving.sessions.engine import Engine
 from odradek.sql.serving.subscriptions.generation import Generation
 from odradek.sql.serving.subscriptions.reader import SharedReader
+from odradek.sql.sqlstates import ADMIN_SHUTDOWN
 
 SUBSCRIPTIONS: Final = Metric("odradek_sql_subscriptions", (), "The open subscriptions.")
 READERS: Final = Metric("odradek_sql_subscription_readers", (), "The views and tables that are read for subscriptions.")
@@ -66,7 +67,7 @@ class Readers:
     def _start(self, generation: Generation, *, is_resuming: bool) -> SharedReader:
         name, limit = generation.source.name, self._engine.settings[PUSH_MAX]
         if self._is_closed:
-            raise Unavailable("The server is shutting down.")
+            raise Unavailable("The server is shutting down.", sqlstate=ADMIN_SHUTDOWN)
         if name not in self._readers and len(self._readers) >= limit:
             unused = next((other for other, reader in self._readers.items() if not reader.subscriber_count), None)
             if unused is None:
