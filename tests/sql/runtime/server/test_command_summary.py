@@ -231,6 +231,22 @@ def test_server_does_not_start_if_the_topic_is_replaced_after_its_summary(start,
         pass
 
 
+def test_server_that_started_from_a_summary_follows_a_replaced_topic(broker, start):
+    with start() as server:
+        run(server, STREAM, *dropped_views(1))
+        save_summary(server)
+    with start() as server:
+        shared = server.engine.services
+        with blocking.Admin(broker.bootstrap) as admin:
+            admin.delete_topics([shared.commands.topic]).all()
+        with start() as other:
+            run(other, *(f"CREATE TYPE type{number} AS INT" for number in range(5)))
+            wait_until(lambda: len(shared.state.catalog.types) == 5)
+
+            assert "SALES" not in shared.state.catalog.sources
+            assert_same_state(server, other)
+
+
 def random_statement(rng):
     name, other = (f"v{number}" for number in rng.sample(range(4), 2))
     parent = rng.choice(["sales", "sales", other])
