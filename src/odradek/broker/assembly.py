@@ -279,7 +279,7 @@ class NodeRun:
         try:
             async with asyncio.TaskGroup() as group:
                 tasks = Background(group)
-                standby = StandbySwitch(foundation, self._brokers, self._network, self._readiness, tasks)
+                standby = StandbySwitch(foundation, self._brokers, self._network, self._readiness, self._purgatory, tasks)
                 # The other controllers must be able to reach this one before a leader can be elected.
                 self._server.open(self._behind_logins(self._dispatcher(foundation.node, {}, tasks)), for_controllers=True)
                 await self._probes.open(foundation.node, stop, tasks)

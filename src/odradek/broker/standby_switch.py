@@ -8,6 +8,7 @@ from odradek.broker.background import Background
 from odradek.broker.foundation import Foundation
 from odradek.broker.node import Node
 from odradek.broker.quorum.broker_peers import BrokerPeers
+from odradek.broker.requests.purgatory import Purgatory
 from odradek.config.broker.own_settings import STANDBY_OF
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import MetadataImage
@@ -29,13 +30,16 @@ async def wait_for_standbys(node: Node) -> None:
 class StandbySwitch:
     """A subscriber of the metadata on every node. `network` has no TLS or SASL of its own."""
 
-    __slots__ = ("_brokers", "_foundation", "_network", "_readiness", "_tasks")
+    __slots__ = ("_brokers", "_foundation", "_network", "_purgatory", "_readiness", "_tasks")
 
-    def __init__(self, foundation: Foundation, brokers: BrokerPeers, network: Network, readiness: Readiness, tasks: Background) -> None:
+    def __init__(
+        self, foundation: Foundation, brokers: BrokerPeers, network: Network, readiness: Readiness, purgatory: Purgatory, tasks: Background
+    ) -> None:
         self._foundation = foundation
         self._brokers = brokers
         self._network = network
         self._readiness = readiness
+        self._purgatory = purgatory
         self._tasks = tasks
         foundation.node.open_standby = self._open
 
@@ -66,6 +70,7 @@ class StandbySwitch:
                 rng=node.rng,
                 metadata=node.metadata,
                 partitions=node.partitions,
+                purgatory=self._purgatory,
                 logs=node.logs,
                 pool=node.pool,
                 producer_ids=node.producer_ids,

@@ -6,8 +6,10 @@ A key holds up to `PARTITIONS_PER_KEY` partitions of one topic, so that a new po
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
+from itertools import compress, count
+from operator import ne
 from typing import Final, NamedTuple
 from zlib import crc32
 
@@ -121,6 +123,51 @@ def point_records(image: MetadataImage, offsets: PointOffsets, broker: int = POI
     return _replacing(image, broker, "", wanted)
 
 
+def partial_point_records(offsets: PointOffsets, changed: Iterable[tuple[Uuid, int]]) -> list[ConfigRecord]:
+    """The same as `point_records`, if the stored point has the same partitions, and differs only in those that have `changed`."""
+    records = []
+    for topic_id, part in dict.fromkeys((topic_id, index // PARTITIONS_PER_KEY) for topic_id, index in changed):
+        first = part * PARTITIONS_PER_KEY
+        text = _text(offsets[topic_id][first : first + PARTITIONS_PER_KEY])
+        records.append(value_record(f"{topic_id.hex()}.{part}", text, POINT_BROKER))
+    return records
+
+
+def changed_points(before: PointOffsets, after: PointOffsets) -> list[tuple[Uuid, int]] | None:
+    """The partitions whose offsets differ, or None if the two do not have the same partitions."""
+    if len(before) != len(after):
+        return None
+    changed = []
+    for topic_id, points in after.items():
+        earlier = before.get(topic_id)
+        if earlier != points:
+            if earlier is None or len(earlier) != len(points):
+                return None
+            changed += [(topic_id, index) for index in _differing_positions(earlier, points)]
+    return changed
+
+
+def changed_in_texts(before: Mapping[str, str], after: Mapping[str, str]) -> list[tuple[Uuid, int]] | None:
+    """Like `changed_points`, for two results of `point_texts`."""
+    if before is after:
+        return []
+    if before.keys() != after.keys():
+        return None
+    changed = []
+    for name in compress(after, map(ne, after.values(), map(before.get, after))):
+        earlier, rows = before[name].split(), after[name].split()
+        if len(earlier) != len(rows):
+            return None
+        topic_text, part = name.split(".")
+        topic_id, first = Uuid(bytes.fromhex(topic_text)), int(part) * PARTITIONS_PER_KEY
+        changed += [(topic_id, first + position) for position in _differing_positions(earlier, rows)]
+    return changed
+
+
+def _differing_positions(before: Sequence[object], after: Sequence[object]) -> Iterator[int]:
+    return compress(count(), map(ne, before, after))
+
+
 def point_texts(image: MetadataImage) -> Mapping[str, str]:
     """The stored point as it is encoded, including the topics that have since been deleted."""
     return image.configs.of_broker(POINT_BROKER)
@@ -187,7 +234,11 @@ def _rows(text: str) -> tuple[tuple[int, ...], ...]:
 
 def _texts(name: str, rows: Sequence[Sequence[int]]) -> Iterator[tuple[str, str]]:
     for part, first in enumerate(range(0, len(rows), PARTITIONS_PER_KEY)):
-        yield f"{name}.{part}", " ".join(",".join(map(str, row)) for row in rows[first : first + PARTITIONS_PER_KEY])
+        yield f"{name}.{part}", _text(rows[first : first + PARTITIONS_PER_KEY])
+
+
+def _text(rows: Sequence[Sequence[int]]) -> str:
+    return " ".join(",".join(map(str, row)) for row in rows)
 
 
 def _replacing(image: MetadataImage, broker: int, prefix: str, wanted: Mapping[str, str]) -> list[ConfigRecord]:

@@ -7,7 +7,7 @@ of a log whose history it has not seen. A snapshot counts only if no token has c
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Final, NamedTuple, final
 
 from odradek.metadata.standby_offsets import PartitionPoint
@@ -59,11 +59,11 @@ class Candidates:
     def drop_disrupted(self, progress: Progress) -> None:
         self._waiting = [candidate for candidate in self._waiting if progress.tokens.items() <= candidate.tokens.items()]
 
-    def take_complete(self, progress: Progress, recorded: Mapping[PartitionKey, PartitionPoint]) -> Candidate | None:
+    def take_complete(self, is_copied: Callable[[Snapshot], bool]) -> Candidate | None:
         """Remove and return the newest snapshot that the standby has, and drop the older ones."""
         for position in reversed(range(len(self._waiting))):
             candidate = self._waiting[position]
-            if candidate.missing(progress, recorded) is None:
+            if is_copied(candidate.snapshot):
                 del self._waiting[: position + 1]
                 return candidate
         return None

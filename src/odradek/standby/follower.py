@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import random
 from dataclasses import replace
+from functools import partial
 from typing import Final, final
 
 from odradek.base.identifiers import Uuid
@@ -17,9 +18,7 @@ from odradek.metadata import standby_state as stored
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.record_codec import MetadataRecord
 from odradek.metadata.standby_offsets import (
-    EMPTY_POINT,
     PROMOTION_LEASE,
-    PartitionPoint,
     later_point_removal_records,
     lease_removal_records,
     leases_of,
@@ -32,6 +31,7 @@ from odradek.standby import followed_metadata, rejoin
 from odradek.standby.candidates import Candidate, Candidates
 from odradek.standby.followed_metadata import OwnCluster
 from odradek.standby.later_point import LaterCandidates
+from odradek.standby.point_differences import PointDifferences
 from odradek.standby.progress import AHEAD, COPYING, LOST, BrokerSettings, Progress
 from odradek.standby.snapshot import PartitionKey, Snapshot, copied_partitions, copied_topics, partition_names
 
@@ -52,6 +52,7 @@ class Follower:
         self._rng = rng
         self._candidates = Candidates()
         self._later_candidates = LaterCandidates()
+        self._differences = PointDifferences()
         # The last report of each broker, and the snapshot's digest and reports with which the settings were last applied.
         self._broker_settings: dict[int, BrokerSettings] = {}
         self._applied: tuple[str, dict[int, BrokerSettings]] | None = None
@@ -74,7 +75,8 @@ class Follower:
             return f"the primary has started a new history, as after a restore; only a new standby can follow it, and {KEEP_POINT}"
         if state.has_point and snapshot.lease_id != state.lease_id:
             return f"this standby was removed, or away for longer than odradek.standby.lease.ms, and may have missed tombstones; {REMEDY}"
-        online = {key: point for key, point in recorded_point(image).items() if key not in snapshot.offline}
+        recorded, changed = self._differences.recorded(image), self._differences.in_snapshot(image, snapshot)
+        online = {key: recorded[key] for key in changed if key in recorded and key not in snapshot.offline}
         shrunk = [key for key, point in online.items() if (now := snapshot.point_of(key)) and now.end < point.end]
         return _lost_by_primary(image, shrunk) if shrunk else None
 
@@ -147,9 +149,8 @@ class Follower:
         if self.latest is None or not standby_state(image).has_point:
             return {}
         compacted = {topic_id for topic_id, topic in self.latest.topics.items() if topic.is_compacted}
-        return {
-            topic_id.hex(): [point.end for point in points] for topic_id, points in stored_point(image).items() if topic_id in compacted
-        }
+        offsets = self._differences.stored(image)
+        return {topic_id.hex(): [point.end for point in points] for topic_id, points in offsets.items() if topic_id in compacted}
 
     # Progress
 
@@ -172,7 +173,7 @@ class Follower:
         if finished or rejoin.being_cleared(image):
             self._candidates.clear()
             return finished
-        complete = self._candidates.take_complete(progress, recorded_point(image))
+        complete = self._candidates.take_complete(partial(self._differences.is_copied, image, progress))
         if complete is None:
             return self._later_candidates.on_progress(image, progress)
         return [*self._dropping_later_point(image), *self._point_records(image, state, complete)]
@@ -218,7 +219,7 @@ class Follower:
 
     def _snapshot_records(self, image: MetadataImage, snapshot: Snapshot) -> list[MetadataRecord]:
         # The settings come last, because they can change the partitions that the epoch records replace.
-        records = [*point_records(image, snapshot.offsets), *followed_metadata.epoch_records(image, snapshot.offsets)]
+        records = self._differences.replacing_records(image, snapshot)
         if (snapshot.digest, self._broker_settings) != self._applied:
             self._applied = (snapshot.digest, self._broker_settings)
             records += followed_metadata.settings_records(image, snapshot, self._own, self._broker_settings.values())
@@ -229,7 +230,7 @@ class Follower:
     def lag_records(self, image: MetadataImage, progress: Progress) -> list[MetadataRecord]:
         """Store how many records the primary is known to have after the point. Without a point, count those that are not copied yet."""
         if standby_state(image).has_point:
-            lag = sum(self._lag_after(key, point, progress) for key, point in self._point_of_all(image).items())
+            lag = self._differences.lag(image, progress, self.latest)
         elif self.latest is not None:
             lag = 0
             for topic_id, topic in self.latest.topics.items():
@@ -239,16 +240,6 @@ class Follower:
         else:
             return []
         return [] if standby_values(image).get(stored.LAG_RECORDS) == str(lag) else [value_record(stored.LAG_RECORDS, str(lag))]
-
-    def _point_of_all(self, image: MetadataImage) -> dict[PartitionKey, PartitionPoint]:
-        recorded = recorded_point(image)
-        return {key: recorded.get(key, EMPTY_POINT) for key in copied_partitions(image)}
-
-    def _lag_after(self, key: PartitionKey, point: PartitionPoint, progress: Progress) -> int:
-        """The copies continue while the primary takes no snapshot, so they can know of more records than the latest one."""
-        reported, latest = progress.leaders.get(key), None if self.latest is None else self.latest.point_of(key)
-        known_end = max(point.end, 0 if reported is None else reported.end_offset, 0 if latest is None else latest.end)
-        return known_end - point.end
 
     def obstacle(self, image: MetadataImage, progress: Progress) -> str:
         """Why the oldest snapshot is not the point yet, if there is more to it than lag."""

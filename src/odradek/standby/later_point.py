@@ -56,7 +56,7 @@ class LaterCandidates:
         if later_point(image) is not None and lost_partitions(image, progress):
             # The primary may compact these records before they are fetched again.
             return list(later_point_removal_records(image))
-        recorded = recorded_point(image)
+        recorded = recorded_point(image) if self._waiting else {}
         for position in reversed(range(len(self._waiting))):
             candidate = self._waiting[position]
             missing = list(candidate.all_missing(progress, recorded))

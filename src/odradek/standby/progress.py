@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple, final
 
 from odradek.base.identifiers import Uuid
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.standby_offsets import PartitionPoint
+from odradek.metadata.topics import TopicsImage
 from odradek.protocol.standby import Json
 from odradek.standby.snapshot import PartitionKey, copied_partitions
 
@@ -77,18 +78,22 @@ class Progress:
     saving_numbers: Mapping[int, int] = field(default_factory=dict)
 
     @classmethod
-    def from_json(cls, reports: Mapping[int, Json], image: MetadataImage) -> Progress:
-        """`reports` are by broker id. Those about another leader epoch than the image's are dropped."""
-        registrations = copied_partitions(image)
-        leaders = {}
-        replicas: dict[PartitionKey, dict[int, ReplicaProgress]] = {}
+    def from_json(cls, reports: Mapping[int, Json], image: MetadataImage, before: Progress | None = None) -> Progress:
+        """`reports` are by broker id. Those about another leader epoch than the image's are dropped.
+
+        Partial reports amend `before`, which must be of the same brokers and topics.
+        """
+        leaders = {} if before is None else dict(before.leaders)
+        replicas = {} if before is None else dict(before.replicas)
         for broker_id, report in reports.items():
             for topic_id, index, leader_epoch, *values in report["partitions"]:
                 key = (Uuid(bytes.fromhex(topic_id)), index)
-                registration = registrations.get(key)
+                topic = image.topics.by_id.get(key[0])
+                registration = None if topic is None else topic.partitions.get(index)
                 if registration is None or registration.leader_epoch != leader_epoch:
                     continue
-                progress = replicas.setdefault(key, {})[broker_id] = ReplicaProgress(*values)
+                progress = ReplicaProgress(*values)
+                replicas[key] = {**replicas.get(key, {}), broker_id: progress}
                 if registration.leader == broker_id:
                     leaders[key] = progress
         tokens = {broker_id: report["token"] for broker_id, report in reports.items()}
@@ -112,3 +117,39 @@ class Progress:
     def short_of(self, point: Mapping[PartitionKey, PartitionPoint]) -> list[PartitionKey]:
         """The partitions whose leaders lack records of the point, as after a power loss on all their replicas."""
         return [key for key, progress in self.leaders.items() if key in point and progress.lacks(point[key])]
+
+
+@final
+class Reports:
+    """The last report of each broker, so that the next one needs only the rows that have changed. A broker of 0.6.0 always sends all."""
+
+    def __init__(self) -> None:
+        self._latest: Mapping[int, Json] = {}
+        # By broker id, and then by topic id and partition index.
+        self._rows: dict[int, dict[tuple[str, int], list[Any]]] = {}
+        # The last result of `progress` with its topics, and whether it includes the latest reports.
+        self._decoded: tuple[Progress, TopicsImage] | None = None
+        self._is_decoded = False
+
+    def last_id(self, broker_id: int) -> str:
+        """The value of `since` in the next query."""
+        return str(self._latest.get(broker_id, {}).get("id", ""))
+
+    def add(self, reports: Mapping[int, Json]) -> None:
+        """Accept the answers to one round of queries. The brokers that have not answered are forgotten."""
+        is_partial = reports.keys() == self._latest.keys() and all(report.get("is_partial") for report in reports.values())
+        if not is_partial or not self._is_decoded:
+            self._decoded = None
+        self._rows = {broker_id: self._rows[broker_id] if report.get("is_partial") else {} for broker_id, report in reports.items()}
+        for broker_id, report in reports.items():
+            self._rows[broker_id].update(((row[0], row[1]), row) for row in report["partitions"])
+        self._latest, self._is_decoded = reports, False
+
+    def progress(self, image: MetadataImage) -> Progress:
+        if self._decoded is None or self._decoded[1] is not image.topics:
+            complete = {broker_id: report | {"partitions": self._rows[broker_id].values()} for broker_id, report in self._latest.items()}
+            self._decoded = (Progress.from_json(complete, image), image.topics)
+        elif not self._is_decoded:
+            self._decoded = (Progress.from_json(self._latest, image, self._decoded[0]), image.topics)
+        self._is_decoded = True
+        return self._decoded[0]

@@ -1,6 +1,7 @@
 """A snapshot of a primary: the offsets of all its partitions at one instant, and the metadata that a standby copies.
 
 That metadata rarely changes and can be large. So it travels as encoded records, and only if the standby lacks those with its digest.
+Likewise, if the standby has the snapshot that the broker sent it last, only the offsets that have changed since then are sent.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import EMPTY_IMAGE, MetadataImage
 from odradek.metadata.partition_registration import PartitionRegistration
 from odradek.metadata.record_codec import MetadataRecord, decode_metadata_record, encode_metadata_record
-from odradek.metadata.standby_offsets import PartitionPoint, PointOffsets
+from odradek.metadata.standby_offsets import PartitionPoint, PointOffsets, changed_points
 from odradek.metadata.standby_state import is_local_topic, value_record
 from odradek.metadata.topics import TopicImage
 from odradek.protocol.internal_records.metadata import ConfigRecord
@@ -93,6 +94,38 @@ class TopicSnapshot(NamedTuple):
     partitions: list[PartitionPoint]
 
 
+def encode_topics(topics: Mapping[Uuid, TopicSnapshot], known: Mapping[Uuid, TopicSnapshot] | None) -> Json:
+    """The part of a response that has the offsets. `known` are those of the snapshot that the query names."""
+    is_alike = known is not None and _descriptions(known) == _descriptions(topics)
+    changed = changed_points(_offsets_of(known), _offsets_of(topics)) if known is not None and is_alike else None
+    if changed is None:
+        return {"topics": {topic_id.hex(): topic for topic_id, topic in topics.items()}}
+    return {"changes": [[topic_id.hex(), index, topics[topic_id].partitions[index]] for topic_id, index in changed]}
+
+
+def _decode_topics(data: Json, known: Mapping[Uuid, TopicSnapshot]) -> Mapping[Uuid, TopicSnapshot]:
+    if "changes" not in data:
+        return {
+            Uuid(bytes.fromhex(topic_id)): TopicSnapshot(name, factor, is_compacted, [PartitionPoint(*point) for point in points])
+            for topic_id, (name, factor, is_compacted, points) in data["topics"].items()
+        }
+    topics = dict(known)
+    for topic_text, index, point in data["changes"]:
+        topic_id = Uuid(bytes.fromhex(topic_text))
+        if topics[topic_id] is known[topic_id]:
+            topics[topic_id] = known[topic_id]._replace(partitions=list(known[topic_id].partitions))
+        topics[topic_id].partitions[index] = PartitionPoint(*point)
+    return topics
+
+
+def _descriptions(topics: Mapping[Uuid, TopicSnapshot]) -> list[object]:
+    return [(topic_id, topic.name, topic.replication_factor, topic.is_compacted) for topic_id, topic in topics.items()]
+
+
+def _offsets_of(topics: Mapping[Uuid, TopicSnapshot]) -> PointOffsets:
+    return {topic_id: topic.partitions for topic_id, topic in topics.items()}
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Snapshot:
     """`metadata` has no topics, and `lease_id` is empty if the standby has no lease."""
@@ -110,10 +143,12 @@ class Snapshot:
     metadata: MetadataImage
     # The partitions without a leader, which have empty offsets. There are none unless the query has allowed them.
     offline: frozenset[PartitionKey] = frozenset()
+    # The value of `since` in the next query. A primary of 0.6.0 sends none.
+    id: str = ""
 
     @property
     def offsets(self) -> PointOffsets:
-        return {topic_id: topic.partitions for topic_id, topic in self.topics.items()}
+        return _offsets_of(self.topics)
 
     def point_of(self, key: PartitionKey) -> PartitionPoint | None:
         topic = self.topics.get(key[0])
@@ -121,12 +156,8 @@ class Snapshot:
 
     @classmethod
     def from_json(cls, data: Json, previous: Snapshot | None) -> Snapshot:
-        """`previous` is the snapshot whose digest the query had."""
+        """`previous` is the snapshot whose digest and id the query had."""
         is_known = previous is not None and previous.digest == data["digest"]
-        topics = {
-            Uuid(bytes.fromhex(topic_id)): TopicSnapshot(name, factor, is_compacted, [PartitionPoint(*point) for point in points])
-            for topic_id, (name, factor, is_compacted, points) in data["topics"].items()
-        }
         return cls(
             cluster_id=data["cluster_id"],
             generation=data["generation"],
@@ -135,7 +166,8 @@ class Snapshot:
             lease_ms=data["lease_ms"],
             final_switch=data["final_switch"],
             servers=data["servers"],
-            topics=topics,
+            id=data.get("id", ""),
+            topics=_decode_topics(data, {} if previous is None else previous.topics),
             digest=data["digest"],
             metadata=previous.metadata if previous is not None and is_known else decode_metadata(data["records"]),
             offline=frozenset((Uuid(bytes.fromhex(topic_id)), index) for topic_id, index in data.get("offline", ())),

@@ -58,7 +58,7 @@ async def _answer(node: Node, query: Json, context: RequestContext) -> Json:
         case standby.RELEASE:
             return await node.open_standby().snapshots.release(query)
         case standby.PROGRESS:
-            return node.open_standby().copies.report()
+            return node.open_standby().copies.report(query)
     raise ValueError(operation)
 
 

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterable
 from functools import partial
 from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import NodeMustEnd, RequestRefused, SettingError
 from odradek.broker.replicas.partition import Partition
+from odradek.broker.standby.changed_partitions import ChangedPartitions
 from odradek.broker.standby.fetcher import PrimaryFetcher
 from odradek.broker.standby.partition_copy import LOG_ERRORS, PartitionCopy
 from odradek.broker.standby.parts import CALL_ERRORS, StandbyParts, broker_settings, reason_of, wait_for_event
@@ -32,6 +34,8 @@ CHECK_INTERVAL_S: Final = 1.0
 LOOKUP_MS_MIN: Final = 200
 # A leader that has vanished causes no failure until its fetch times out.
 LOOKUP_MS_MAX: Final = 5_000
+# Without a failure, the partitions are looked up only if the primary's live brokers have changed, or after this time.
+FULL_LOOKUP_MS_MAX: Final = 60_000
 # TCP's window limits one connection over a long distance. After a large response, a broker's partitions are spread over this many
 # connections for a while. The number is prime, because a broker's partition indexes have the number of brokers as their stride.
 CONNECTIONS_MAX: Final = 7
@@ -63,6 +67,12 @@ class Copies:
         self._leaders: dict[PartitionKey, tuple[Address, int]] = {}
         self._looked_up_ms = -LOOKUP_MS_MAX
         self._is_outdated = False
+        # The primary's live brokers when the leaders were last looked up, and when that lookup expires.
+        self._addresses: dict[int, Address] = {}
+        self._leaders_expire_ms = 0
+        self._unfollowed = ChangedPartitions(parts)
+        self._unreported = ChangedPartitions(parts)
+        self._reports_count = 0
         # The log end offset up to which each leader has saved its records, or why it could not.
         self._saved: dict[Partition, int | str] = {}
         self._saving_number = 0
@@ -111,6 +121,8 @@ class Copies:
         if self._client is not None:
             self._client.close()
         self._copies, self._fetchers, self._leaders, self._client, self._terms = {}, {}, {}, None, None
+        self._unfollowed.mark_all()
+        self._unreported.mark_all()
 
     async def run(self) -> None:
         """Keep the copies and fetchers in line with both clusters' leaders, until cancelled. Raises NodeMustEnd."""
@@ -138,19 +150,28 @@ class Copies:
     # Fetching
 
     async def _follow(self, link_text: str) -> None:
-        self._find_copies()
+        with self._unfollowed.take() as changes:
+            needs_assignment = changes.is_everything or self._is_outdated
+            if changes.is_everything:
+                self._find_copies()
+            else:
+                keys = [(partition.topic_id, partition.index) for partition in changes.partitions]
+                for fetcher, _ in self._fetchers.values():
+                    fetcher.check(keys)
         elapsed_ms = self._parts.clock.monotonic_ms() - self._looked_up_ms
         if self._copies and elapsed_ms >= (LOOKUP_MS_MIN if self._is_outdated else LOOKUP_MS_MAX):
-            self._is_outdated = False
+            was_outdated, self._is_outdated = self._is_outdated, False
             try:
-                await self._look_up_leaders(link_text)
+                needs_assignment |= await self._look_up_leaders(link_text, is_outdated=was_outdated)
             except CALL_ERRORS as error:
                 self._is_outdated = True
                 for copy in self._copies.values():
                     if copy.key not in self._leaders:
                         copy.error = f"broker {self._parts.node_id} cannot reach the primary: {reason_of(error)}"
             self._looked_up_ms = self._parts.clock.monotonic_ms()
-        self._assign()
+        now_ms = self._parts.clock.monotonic_ms()
+        if needs_assignment or any(until_ms <= now_ms for until_ms in self._spread_until_ms.values()):
+            self._assign()
 
     def _find_copies(self) -> None:
         before, self._copies = self._copies, {}
@@ -160,23 +181,33 @@ class Copies:
                 self._is_outdated |= copy.key not in self._leaders
         for copy in before.values():
             copy.is_stopped = True
+            self._unreported.mark(copy.partition)
 
     def _new_copy(self, partition: Partition) -> PartitionCopy:
-        return PartitionCopy(self._parts, self.roles, partition, self._change_token)
+        return PartitionCopy(self._parts, self.roles, partition, self._change_token, self._unreported.mark)
 
-    async def _look_up_leaders(self, link_text: str) -> None:
+    async def _look_up_leaders(self, link_text: str, *, is_outdated: bool) -> bool:
+        """Return whether the leaders may have changed."""
         if self._client is None:
             self._client = PrimaryClient(
                 self._parts, StandbyLink.from_text(link_text), lambda: standby_state(self._parts.image).peer_servers
             )
         client = self._client
+        if not is_outdated and self._parts.clock.monotonic_ms() < self._leaders_expire_ms:
+            # A deposed leader returns errors, unless it is isolated from its controller. Then the other brokers omit it.
+            request = MetadataRequest(topics=[], allow_auto_topic_creation=False)
+            response = await client.request_any(request, MetadataResponse, self._of_primary, QUICK_TIMEOUT_S)
+            if client is not self._client or _addresses_in(response) == self._addresses:
+                client.try_next_server()
+                return False
         request = MetadataRequest(topics=None, allow_auto_topic_creation=False)
         response = await client.request_any(request, MetadataResponse, self._of_primary, QUICK_TIMEOUT_S)
         if client is not self._client:
-            return
+            return False
         # One broker's metadata can be out of date.
         client.try_next_server()
-        addresses = {broker.node_id: Address(broker.host, broker.port) for broker in response.brokers}
+        addresses = self._addresses = _addresses_in(response)
+        self._leaders_expire_ms = self._parts.clock.monotonic_ms() + FULL_LOOKUP_MS_MAX
         before, self._leaders = self._leaders, {}
         for topic in response.topics:
             for partition in topic.partitions:
@@ -185,6 +216,7 @@ class Copies:
                     self._leaders[key] = before[key]
                 elif partition.leader_id in addresses:
                     self._leaders[key] = (addresses[partition.leader_id], partition.leader_epoch)
+        return True
 
     def _of_primary(self, response: MetadataResponse) -> MetadataResponse:
         if response.cluster_id != standby_state(self._parts.image).peer_id:
@@ -258,18 +290,36 @@ class Copies:
 
     # Progress
 
-    def report(self) -> Json:
-        """The answer to PROGRESS (`standby.progress`)."""
+    def report(self, query: Json) -> Json:
+        """The answer to PROGRESS (`standby.progress`). If `since` is the id of the previous report, it has only the changed rows."""
+        report = {"token": self._token, "settings": self.settings, "saving_number": self._saving_number}
+        if "since" not in query:
+            return report | {"partitions": self._rows_of(self._parts.partitions)}
+        if query["since"] != self._report_id or self._is_saving:
+            self._unreported.mark_all()
+        self._reports_count += 1
+        with self._unreported.take() as changes:
+            # A partial report cannot remove a row.
+            is_partial = not changes.is_everything and not any(partition.log.is_offline for partition in changes.partitions)
+            rows = self._rows_of(changes.partitions if is_partial else self._parts.partitions)
+        return report | {"partitions": rows, "id": self._report_id, "is_partial": is_partial}
+
+    @property
+    def _report_id(self) -> str:
+        """It includes the token, so the report after a disruption or a restart is complete."""
+        return f"{self._token}.{self._reports_count}"
+
+    def _rows_of(self, partitions: Iterable[Partition]) -> list[list[object]]:
         is_saving = standby_state(self._parts.image).is_saving
-        rows = []
-        for partition in self._parts.partitions:
+        rows: list[list[object]] = []
+        for partition in partitions:
             if not partition.is_copy or partition.log.is_offline:
                 continue
             is_cleared = self.roles.is_being_cleared(partition)
             if partition.is_leader or is_saving or is_cleared:
                 progress = self._progress_of(partition, is_cleared=is_cleared)
                 rows.append([partition.topic_id.hex(), partition.index, partition.leader_epoch, *progress])
-        return {"token": self._token, "partitions": rows, "settings": self.settings, "saving_number": self._saving_number}
+        return rows
 
     def _progress_of(self, partition: Partition, *, is_cleared: bool) -> ReplicaProgress:
         held, copy, saved = partition.log, self._copies.get(partition), self._saved.get(partition)
@@ -289,3 +339,7 @@ class Copies:
             epochs=[list(entry) for entry in held.leader_epochs.entries[-REPORTED_EPOCHS_MAX:]],
             error=error,
         )
+
+
+def _addresses_in(response: MetadataResponse) -> dict[int, Address]:
+    return {broker.node_id: Address(broker.host, broker.port) for broker in response.brokers}

@@ -32,7 +32,7 @@ from odradek.standby import inherited_defaults, promotion, separate_users
 from odradek.standby.candidates import Candidate
 from odradek.standby.followed_metadata import CannotPlace, OwnCluster
 from odradek.standby.follower import Follower, halting_records, problem_records
-from odradek.standby.progress import Progress
+from odradek.standby.progress import Progress, Reports
 from odradek.standby.snapshot import Snapshot, partition_names
 from odradek.standby.status import lasting_warnings
 
@@ -102,6 +102,7 @@ class RoleDriver:
             has_authorizer=controller_settings.has_authorizer,
         )
         self._follower = Follower(own, parts.rng)
+        self._last_reports = Reports()
         self._advanced_ms = parts.clock.monotonic_ms()
         self._quiet_until_ms = 0
         self._renewed_ms: int | None = None
@@ -168,13 +169,14 @@ class RoleDriver:
                 log.warning("a failover has left something for an operator to resolve", extra={"reason": warning})
         self._logged_warnings = warnings
 
-    async def _reports(self) -> dict[int, Json]:
-        """The progress of every broker that responds, by broker id."""
+    async def _reports(self, known: Reports | None = None) -> dict[int, Json]:
+        """The progress of every broker that responds, by broker id. The reports may omit the rows that are `known`."""
         reports: dict[int, Json] = {}
 
         async def query(broker_id: int) -> None:
+            since = {} if known is None else {"since": known.last_id(broker_id)}
             try:
-                reports[broker_id] = await self._parts.query_broker(broker_id, {"op": standby.PROGRESS})
+                reports[broker_id] = await self._parts.query_broker(broker_id, {"op": standby.PROGRESS, **since})
             except CALL_ERRORS as error:
                 log.debug("broker did not report its progress", extra={"broker": broker_id, "reason": reason_of(error)})
 
@@ -206,17 +208,18 @@ class RoleDriver:
 
     async def _take_progress(self) -> Progress:
         """Record a new point if there is one, and start the promotion if that point ends a planned switch."""
-        follower, reports = self._follower, await self._reports()
+        follower, reports = self._follower, self._last_reports
+        reports.add(await self._reports(None if self.term.request else reports))
         before = follower.recorded
 
         def decide(image: MetadataImage) -> list[MetadataRecord]:
-            progress = Progress.from_json(reports, image)
+            progress = reports.progress(image)
             records = follower.on_progress(image, progress)
             return records + follower.lag_records(with_records(image, records) if records else image, progress)
 
         await self._commit(decide)
         self._log_halt()
-        progress = Progress.from_json(reports, self._parts.image)
+        progress = reports.progress(self._parts.image)
         if follower.recorded is not None and follower.recorded is not before:
             self._advanced_ms = self._parts.clock.monotonic_ms()
             if self.term.request == stored.PLANNED and follower.recorded.snapshot.final_switch == self.term.switch_number:
@@ -243,6 +246,7 @@ class RoleDriver:
         follower, clock = self._follower, self._parts.clock
         requested_ms, digest = clock.now_ms(), "" if follower.latest is None else follower.latest.digest
         query = {"op": standby.SNAPSHOT, "cluster_id": self._parts.cluster_id, "primary_id": self._state.peer_id, "digest": digest}
+        query["since"] = "" if follower.latest is None else follower.latest.id
         response = await self._primary().query({**query, "allow_offline": seeks_later_point})
         snapshot = Snapshot.from_json(response, follower.latest)
         reason = follower.halting_reason(self._parts.image, snapshot)

@@ -7,7 +7,7 @@ the log's last epoch as a follower's do, so the primary detects divergence.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from itertools import groupby
 from typing import Final, final
 
@@ -74,6 +74,10 @@ class PrimaryFetcher:
         """Fetch these copies, each in the given leader epoch of the primary."""
         self._changed.update(dict.fromkeys([*self._assigned, *assigned]))
         self._assigned = assigned
+
+    def check(self, keys: Iterable[PartitionKey]) -> None:
+        """These logs have changed, so the next request may have to name other offsets for them."""
+        self._changed.update((key, None) for key in keys if key in self._assigned)
 
     async def run(self) -> None:
         """Fetch until cancelled."""

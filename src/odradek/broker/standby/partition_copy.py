@@ -30,19 +30,50 @@ LOG_ERRORS: Final = (OSError, StorageFailure, StoreError, CorruptRecords, Unexpe
 
 @final
 class PartitionCopy:
-    """One leadership of `partition`. `on_disruption` is called before the log gets a gap or is truncated (`standby.candidates`)."""
+    """One leadership of `partition`. `on_disruption` is called before the log gets a gap or is truncated (`standby.candidates`).
 
-    def __init__(self, parts: StandbyParts, roles: ReplicaRoles, partition: Partition, on_disruption: Callable[[], None]) -> None:
+    `on_change` is called when the condition or the error has changed.
+    """
+
+    def __init__(
+        self,
+        parts: StandbyParts,
+        roles: ReplicaRoles,
+        partition: Partition,
+        on_disruption: Callable[[], None],
+        on_change: Callable[[Partition], None],
+    ) -> None:
+        self._on_change = on_change
         self._parts = parts
         self._roles = roles
         self._on_disruption = on_disruption
         self.partition = partition
         self.key: PartitionKey = (partition.topic_id, partition.index)
-        self.condition = UNVERIFIED
-        self.error = ""
+        self._condition = UNVERIFIED
+        self._error = ""
         self.is_stopped = False
         # The primary's log start offset, if that is past this log's end.
         self._resume_offset = 0
+
+    @property
+    def condition(self) -> str:
+        return self._condition
+
+    @condition.setter
+    def condition(self, condition: str) -> None:
+        if condition != self._condition:
+            self._condition = condition
+            self._on_change(self.partition)
+
+    @property
+    def error(self) -> str:
+        return self._error
+
+    @error.setter
+    def error(self, error: str) -> None:
+        if error != self._error:
+            self._error = error
+            self._on_change(self.partition)
 
     @property
     def is_active(self) -> bool:

@@ -21,6 +21,7 @@ from odradek.broker.quorum.controller_driver import ControllerDriver
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
 from odradek.broker.quorum.producer_ids import ProducerIdSource
 from odradek.broker.replicas.registry import PartitionRegistry
+from odradek.broker.requests.purgatory import Purgatory
 from odradek.config.broker.table import SASL_JAAS_CONFIG
 from odradek.config.settings import Settings
 from odradek.config.topic.followed_defaults import followed_defaults
@@ -54,6 +55,7 @@ class StandbyParts:
     rng: random.Random
     metadata: MetadataPublisher
     partitions: PartitionRegistry
+    purgatory: Purgatory
     logs: LogDirectories
     pool: Executor
     producer_ids: ProducerIdSource

@@ -7,18 +7,18 @@ and after a promotion it returns to the point.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Mapping
 from typing import final
 
 from odradek.base.errors import StorageFailure
 from odradek.base.identifiers import NO_LEADER_EPOCH
 from odradek.broker.replicas.partition import Partition
+from odradek.broker.standby.changed_partitions import ChangedPartitions
 from odradek.broker.standby.parts import StandbyParts
 from odradek.broker.standby.saved_records import save_blocking
 from odradek.metadata import standby_state as stored
 from odradek.metadata.partition_registration import PartitionRegistration
-from odradek.metadata.standby_offsets import EMPTY_POINT, PartitionPoint, point_of, point_texts
+from odradek.metadata.standby_offsets import EMPTY_POINT, PartitionPoint, changed_in_texts, point_of, point_texts
 from odradek.metadata.standby_state import StandbyState, clearing_key, is_local_topic, standby_state, standby_values, unsaved_key
 from odradek.storage.log.log import Log
 
@@ -32,27 +32,40 @@ class ReplicaRoles:
     def __init__(self, parts: StandbyParts, on_registration: Callable[[Partition, PartitionRegistration], None]) -> None:
         self._parts = parts
         self._on_registration = on_registration
-        self._applied: object = None
+        self._applied_state: StandbyState | None = None
+        self._applied_texts: Mapping[str, str] = {}
+        self._changes = ChangedPartitions(parts)
         parts.partitions.before_apply = self._before_apply
 
     def on_metadata_update(self) -> None:
         """Called before the partition registry gets the update."""
         image = self._parts.image
-        state = standby_state(image)
-        current = (state, point_texts(image))
-        if current == self._applied:
+        state, texts = standby_state(image), point_texts(image)
+        if state == self._applied_state and texts == self._applied_texts:
             return
-        self._applied = current
-        for partition in self._parts.partitions:
-            topic = image.topics.by_id.get(partition.topic_id)
-            registration = None if topic is None else topic.partitions.get(partition.index)
-            if registration is None or is_local_topic(partition.topic):
-                continue
-            self._set_role(partition, registration, state)
-            if partition.is_copy and registration.leader_epoch == partition.leader_epoch and not partition.log.is_offline:
+        moved = changed_in_texts(self._applied_texts, texts)
+        self._applied_state, self._applied_texts = state, texts
+        if moved is None:
+            self._changes.mark_all()
+        for topic_id, index in moved or ():
+            if (partition := self._parts.partitions.by_id(topic_id, index)) is not None:
+                self._changes.mark(partition)
+        with self._changes.take() as changes:
+            for partition in changes.partitions:
+                self._apply_point(partition, state)
+
+    def _apply_point(self, partition: Partition, state: StandbyState) -> None:
+        topic = self._parts.image.topics.by_id.get(partition.topic_id)
+        registration = None if topic is None else topic.partitions.get(partition.index)
+        if registration is None or is_local_topic(partition.topic):
+            return
+        self._set_role(partition, registration, state)
+        if partition.is_copy and registration.leader_epoch == partition.leader_epoch and not partition.log.is_offline:
+            try:
+                self._follow_log_start(partition, state)
+            except StorageFailure:
                 # The failure is reported for the log directory, and the next point repeats this.
-                with suppress(StorageFailure):
-                    self._follow_log_start(partition, state)
+                self._changes.mark_all()
 
     def is_being_cleared(self, partition: Partition) -> bool:
         return clearing_key(partition.topic_id, partition.index) in standby_values(self._parts.image)

@@ -12,6 +12,7 @@ from typing import Final, cast, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
+from odradek.base.identifiers import Uuid
 from odradek.broker.standby.holds import Holds
 from odradek.broker.standby.parts import CALL_ERRORS, StandbyParts, reason_of
 from odradek.config.broker.own_settings import STANDBY_HOLD_MAX_MS, STANDBY_LEASE_MS
@@ -25,9 +26,11 @@ from odradek.protocol.messages.incremental_alter_configs import IncrementalAlter
 from odradek.protocol.standby import Json
 from odradek.standby import inherited_defaults, separate_users
 from odradek.standby.readings import Reading, offline_readings, topics_of
-from odradek.standby.snapshot import EncodedMetadata, copied_partitions, encode_metadata, partition_names
+from odradek.standby.snapshot import EncodedMetadata, TopicSnapshot, copied_partitions, encode_metadata, encode_topics, partition_names
 
 FIRST_HOLD_MS: Final = 10
+# One for each standby that a primary can have.
+REMEMBERED_MAX: Final = 8
 
 
 @final
@@ -39,6 +42,9 @@ class Snapshots:
         self._holds = Holds(parts.partitions)
         self._limit_ms = FIRST_HOLD_MS
         self._encoded: tuple[Sequence[object], dict[str, str], EncodedMetadata] | None = None
+        # The id and the topics of the last snapshot for each standby, by cluster id, oldest first.
+        self._sent: dict[str, tuple[str, dict[Uuid, TopicSnapshot]]] = {}
+        self._sent_count = 0
 
     def prepare(self) -> Json:
         self._holds.check_ready()
@@ -75,11 +81,22 @@ class Snapshots:
             "lease_id": "" if lease is None else lease.id,
             "lease_ms": self._parts.configuration[STANDBY_LEASE_MS],
             "final_switch": self._switch_number if is_final and standby_state(image).peer_id == query["cluster_id"] else 0,
-            "topics": {topic_id.hex(): topic for topic_id, topic in topics.items()},
+            **self._encode_topics(query, topics),
             "offline": [[reading.topic_id.hex(), reading.partition] for reading in offline],
             "digest": encoded.digest,
             "records": [] if encoded.digest == query["digest"] else encoded.records,
         }
+
+    def _encode_topics(self, query: Json, topics: dict[Uuid, TopicSnapshot]) -> Json:
+        standby_id = str(query["cluster_id"])
+        last_id, last_topics = self._sent.pop(standby_id, ("", None))
+        self._sent_count += 1
+        # A restart registers the broker again, so the metadata offset keeps the ids of two processes apart.
+        snapshot_id = f"{self._parts.node_id}.{self._parts.image.offset}.{self._parts.clock.now_ms()}.{self._sent_count}"
+        self._sent[standby_id] = (snapshot_id, topics)
+        if len(self._sent) > REMEMBERED_MAX:
+            del self._sent[next(iter(self._sent))]
+        return {"id": snapshot_id, **encode_topics(topics, last_topics if query.get("since") == last_id else None)}
 
     @property
     def _switch_number(self) -> int:
