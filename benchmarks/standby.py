@@ -1,12 +1,14 @@
 """A second region at a 70 ms round trip: a standby and Odradek's mirror, compared with a warm MirrorMaker 2.
 
-    python -m benchmarks.standby [--rows copy,latency,promotion] [--quick]
+    python -m benchmarks.standby [--rows copy,latency,idle,promotion] [--quick]
 
 - copy: each product works off backlogs of 200-byte records in six partitions, between two single Odradek nodes and with its default
   settings. A mirror runs next to the target or next to the source. It is first warmed without the delay, and the time ends when the last
   record can be read in the target. CPU is that of both nodes and the mirror together. The figures are medians of three backlogs.
 - latency: the p99 of 1 KiB produce requests with acks=all at 1,000 a second, on primaries of one and three nodes. The standby is cut off
-  in every other round. It shares the machine, so its CPU use is part of the difference.
+  in every other round. It shares the machine, so its CPU use is part of the difference. In the control, the standby and the link run
+  with Linux's idle priority: they get only the CPU time that the primary leaves, which is the closest to another machine.
+- idle: the CPU use of two single nodes with 4,000 partitions, of which one gets a record every second.
 - promotion: the time from the start of `odradek standby promote` to the first acknowledged record and committed offset, with three nodes
   a side.
 
@@ -59,6 +61,7 @@ FIRST_BACKLOG_MB: Final = 2.0
 BACKLOG_MB_MAX: Final = 600.0
 WAIT_S_MAX: Final = 120.0
 STANDBY: Final = "standby"
+IDLE_TOPIC_PARTITIONS: Final = 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,9 +74,13 @@ class Effort:
     latency_rounds: int = 6
     latency_rate: int = 1_000
     latency_round_s: float = 2.5
+    idle_topics: int = 200
+    idle_s: int = 60
 
 
-QUICK: Final = Effort(warm_s=1.0, backlog_s=1.0, backlogs=1, latency_rounds=1, latency_rate=100, latency_round_s=1.0)
+QUICK: Final = Effort(
+    warm_s=1.0, backlog_s=1.0, backlogs=1, latency_rounds=1, latency_rate=100, latency_round_s=1.0, idle_topics=2, idle_s=1
+)
 
 
 class Region(NamedTuple):
@@ -225,29 +232,75 @@ def _pair(primary_nodes: int, standby_nodes: int) -> Iterator[tuple[Region, Regi
 
 
 def latency_rows(effort: Effort) -> Iterator[str]:
-    yield "| Produce p99 on the primary | standby cut off, ms | standby following, ms | Ratio |\n|---|--:|--:|--:|"
-    for nodes in (1, 3):
-        with _pair(nodes, 1) as (primary, standby):
-            primary.broker.replicas = range(1, nodes + 1)
-            create_topic(primary.broker, "timed", 1)
-            frames, checked = produce_frames("timed", 1, single_record_batch(1_024)), produce_error_positions("timed")
-            plan = LoadPlan(
-                frames=frames,
-                connections=10,
-                in_flight=1,
-                measured_s=effort.latency_round_s,
-                warm_s=0.3,
-                rate=effort.latency_rate,
-                checked_positions=checked,
-            )
-            found: dict[bool, list[LatencyHistogram]] = {True: [], False: []}
-            for is_held in (False, True) * effort.latency_rounds:
-                primary.link.hold(is_held=is_held)
-                if not is_held:
-                    _odradek("standby", "status", "--wait", "-b", standby.near)
-                found[is_held].append(run_load(primary.broker, plan).latencies)
-        alone_ms, followed_ms = (together(found[is_held]).percentile_ns(99) / 1e6 for is_held in (True, False))
-        yield f"| {nodes} {'node' if nodes == 1 else 'nodes'} | {alone_ms:.2f} | {followed_ms:.2f} | {followed_ms / alone_ms:.2f} |"
+    yield "| Produce p99 on the primary | standby cut off, ms | standby following, ms | Ratio | primary's CPU per write, ratio |"
+    yield "|---|--:|--:|--:|--:|"
+    yield f"| 1 node | {_latency_cells(effort, 1, is_control=False)} |"
+    yield f"| 3 nodes | {_latency_cells(effort, 3, is_control=False)} |"
+    yield f"| 3 nodes, standby at idle priority | {_latency_cells(effort, 3, is_control=True)} |"
+
+
+def _latency_cells(effort: Effort, nodes: int, *, is_control: bool) -> str:
+    with _pair(nodes, 1) as (primary, standby):
+        primary.broker.replicas = range(1, nodes + 1)
+        create_topic(primary.broker, "timed", 1)
+        if is_control:
+            _give_idle_priority(standby, primary.link)
+        plan = LoadPlan(
+            frames=produce_frames("timed", 1, single_record_batch(1_024)),
+            connections=10,
+            in_flight=1,
+            measured_s=effort.latency_round_s,
+            warm_s=0.3,
+            rate=effort.latency_rate,
+            checked_positions=produce_error_positions("timed"),
+        )
+        latencies: dict[bool, list[LatencyHistogram]] = {True: [], False: []}
+        cpu_s_per_write: dict[bool, list[float]] = {True: [], False: []}
+        for is_held in (False, True) * effort.latency_rounds:
+            primary.link.hold(is_held=is_held)
+            if not is_held:
+                _odradek("standby", "status", "--wait", "-b", standby.near)
+            started_cpu_s = primary.broker.cpu_s()
+            outcome = run_load(primary.broker, plan)
+            cpu_s_per_write[is_held].append((primary.broker.cpu_s() - started_cpu_s) / outcome.responses_total)
+            latencies[is_held].append(outcome.latencies)
+    alone_ms, followed_ms = (together(latencies[is_held]).percentile_ns(99) / 1e6 for is_held in (True, False))
+    cpu_ratio = statistics.median(cpu_s_per_write[False]) / statistics.median(cpu_s_per_write[True])
+    return f"{alone_ms:.2f} | {followed_ms:.2f} | {followed_ms / alone_ms:.2f} | {cpu_ratio:.2f}"
+
+
+def _give_idle_priority(standby: Region, link: LongLink) -> None:
+    """The policy belongs to a thread, and new threads inherit it."""
+    assert standby.broker.process_id is not None
+    no_priority = os.sched_param(0)
+    for process_id in processes.process_tree(standby.broker.process_id):
+        for thread in Path(f"/proc/{process_id}/task").iterdir():
+            with suppress(ProcessLookupError):
+                os.sched_setscheduler(int(thread.name), os.SCHED_IDLE, no_priority)
+    link.loop.call_soon_threadsafe(os.sched_setscheduler, 0, os.SCHED_IDLE, no_priority)
+
+
+def idle_rows(effort: Effort) -> Iterator[str]:
+    topics = [f"quiet-{number}" for number in range(effort.idle_topics)]
+    with region() as primary:
+        create_topics(primary.broker, topics, IDLE_TOPIC_PARTITIONS)
+        primary.link.round_trip_s = ROUND_TRIP_S
+        with region(standby_of=primary) as standby, Producer(primary.near) as producer:
+
+            def write_for(seconds: int) -> None:
+                for number in range(seconds):
+                    producer.send(topics[number % len(topics)], b"order", partition=0)
+                    time.sleep(1)
+
+            _odradek("standby", "status", "--wait", "-b", standby.near)
+            write_for(effort.idle_s // 6)
+            started_s, primary_s, standby_s = time.monotonic(), primary.broker.cpu_s(), standby.broker.cpu_s()
+            write_for(effort.idle_s)
+            elapsed_s = time.monotonic() - started_s
+            primary_share = (primary.broker.cpu_s() - primary_s) / elapsed_s
+            standby_share = (standby.broker.cpu_s() - standby_s) / elapsed_s
+    yield "| Quiet partitions | primary, share of a core | standby, share of a core |\n|--:|--:|--:|"
+    yield f"| {len(topics) * IDLE_TOPIC_PARTITIONS:,} | {primary_share:.1%} | {standby_share:.1%} |"
 
 
 def _write_and_commit(address: str) -> None:
@@ -272,7 +325,7 @@ def promotion_rows(_: Effort) -> Iterator[str]:
             yield f"| {title} | {command_s:.1f} | {time.monotonic() - started_s:.1f} |"
 
 
-ROWS: Final = {"copy": copy_rows, "latency": latency_rows, "promotion": promotion_rows}
+ROWS: Final = {"copy": copy_rows, "latency": latency_rows, "idle": idle_rows, "promotion": promotion_rows}
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
