@@ -27,6 +27,8 @@ RECOVERY_S_MAX: Final = 90
 CHECK_S: Final = 0.5
 # A static member whose predecessor could not reach the coordinator fails with this error until that session has expired.
 UNRELEASED_INSTANCE: Final = ("UnreleasedInstanceId", "instance ID is still used", "UNRELEASED_INSTANCE_ID")
+# Errors that a client passes to its application after an outage of the coordinator. tests/system/conformance/FINDINGS.md explains them.
+CLIENT_FAULTS: Final = {"librdkafka": "Failed to fetch committed offsets", "java": "UnknownMemberIdException"}
 RESTART_PAUSE_S: Final = 2.0
 
 
@@ -56,6 +58,7 @@ class Fleet:
         self.history: list[str] = []
         self.failure: str | None = None
         self.recovery_s_max = 0.0
+        self.client_faults_count = 0
         self._admin = admin
         self._hosts = hosts
         self._clock = clock
@@ -109,7 +112,8 @@ class Fleet:
             self._hosts[self._starts[name].library].stop(name)
 
     async def _supervise(self, start: Start) -> None:
-        """Run a member, and restart it as an orchestrator would if its instance id is not free yet."""
+        """Run a member, and restart it as an orchestrator would if its instance id is not free yet, or after a known client fault."""
+        has_predecessor = start.predecessor is not None
         if start.predecessor is not None:
             await self._tasks[start.predecessor]
         while start.member not in self._stopped:
@@ -118,7 +122,10 @@ class Fleet:
             self._note(f"{start.member} closed: {member.error or 'no error'}")
             if member.error is None:
                 return
-            if start.predecessor is None or not any(text in member.error for text in UNRELEASED_INSTANCE):
+            if start.library in CLIENT_FAULTS and CLIENT_FAULTS[start.library] in member.error:
+                self.client_faults_count += 1
+                has_predecessor = True
+            elif not (has_predecessor and any(text in member.error for text in UNRELEASED_INSTANCE)):
                 self.jobs.faults.append(f"member {start.member} ({start.library}) failed: {member.error}")
                 return
             await asyncio.sleep(RESTART_PAUSE_S)
@@ -175,5 +182,7 @@ class Fleet:
     def __str__(self) -> str:
         jobs = self.jobs
         counts = f"{len(jobs.written)} jobs, {jobs.repeated_count} repeated, {len(jobs.dead_lettered)} in the DLQ"
+        if self.client_faults_count:
+            counts += f", {self.client_faults_count} restarts after a client's fault"
         outcome = f"FAILED {self.failure}" if self.failure else f"recovered within {self.recovery_s_max:.0f} s"
         return f"seed {self.plan.seed} ({self.plan}): {len(self._starts)} members, {counts}; {outcome}"

@@ -90,8 +90,8 @@ class Member(threading.Thread):
             return []
 
     def _on_error(self, error):
-        """librdkafka recovers from every error that is not fatal."""
-        if error.fatal() or error.name() == "_FATAL":
+        """librdkafka recovers from an error that is not fatal, except from a failed OffsetFetch."""
+        if error.fatal() or error.name() == "_FATAL" or "Failed to fetch committed offsets" in error.str():
             raise KafkaException(error)
         print(self.name, error, file=sys.stderr)
 
