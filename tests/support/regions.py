@@ -50,6 +50,12 @@ def odradek(*words):
     return [sys.executable, "-m", "odradek.cli.main", *map(str, words)]
 
 
+def files_containing(directory, text):
+    """Indexes are skipped, because they are large sparse files without records."""
+    paths = [path for path in directory.rglob("*") if path.is_file() and not path.suffix.endswith("index")]
+    return [path for path in paths if text.encode() in path.read_bytes()]
+
+
 class Region:
     """Its context has its name. The test must have set XDG_CONFIG_HOME."""
 

@@ -12,6 +12,7 @@ from typing import Final
 
 from odradek.config.resource_type import ResourceType
 from odradek.controller.rebuild import rebuilt_image, with_records
+from odradek.metadata import standby_state as stored
 from odradek.metadata.cluster import ClusterImage
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.record_codec import MetadataRecord
@@ -26,7 +27,7 @@ def forked_image(image: MetadataImage, kept_ids: Collection[int], cluster_id: st
     """The first image of the cluster `cluster_id`, which consists of the nodes `kept_ids`."""
     id_record = ConfigRecord(resource_type=ResourceType.BROKER, resource_name=str(_NO_BROKER), name=_CLUSTER_ID, value=cluster_id)
     image = rebuilt_image(image, kept_ids, quorum_epoch, now_ms)
-    image = with_records(image, [*_without_absent_replicas(image, kept_ids), id_record])
+    image = with_records(image, [*_without_absent_replicas(image, kept_ids), *_without_links(image), id_record])
     partitions = (partition for topic in image.topics.by_id.values() for partition in topic.partitions.values())
     needed_ids = {*kept_ids, *(node_id for partition in partitions for node_id in partition.replicas)}
     brokers = {node_id: replace(broker, listeners={}) for node_id, broker in image.cluster.brokers.items() if node_id in needed_ids}
@@ -36,6 +37,16 @@ def forked_image(image: MetadataImage, kept_ids: Collection[int], cluster_id: st
 def forked_cluster_id(image: MetadataImage) -> str | None:
     """The id that the latest fork has given this cluster, or None if it was never forked."""
     return image.configs.of_broker(_NO_BROKER).get(_CLUSTER_ID)
+
+
+def _without_links(image: MetadataImage) -> list[MetadataRecord]:
+    """A fork never contacts the original's primary or predecessor, so it keeps no credentials for them."""
+    values = stored.standby_values(image)
+    records: list[MetadataRecord] = [stored.value_record(name, None) for name in (stored.LINK, stored.PREDECESSOR_LINK) if name in values]
+    state = stored.standby_state(image)
+    if state.request == stored.CANCEL:
+        records.append(replace(state, request="").record())
+    return records
 
 
 def _without_absent_replicas(image: MetadataImage, kept_ids: Collection[int]) -> Iterator[MetadataRecord]:

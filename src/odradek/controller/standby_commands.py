@@ -29,6 +29,7 @@ from odradek.metadata.standby_offsets import (
     leases_of,
     point_text_records,
 )
+from odradek.metadata.standby_secrets import report_records
 from odradek.metadata.standby_state import (
     NO_STATE,
     OtherPrimary,
@@ -84,6 +85,7 @@ class StandbyCommands:
             standby.STOP: self._stop,
             standby.RESUME: self._resume,
             standby.ANNOUNCE: self._announce,
+            standby.SECRETS: lambda report: [*report_records(self.image, self._sender(report), report["brokers"])],
             # Its commit proves that this controller was still active when the command arrived.
             standby.SYNC: lambda _: [NoOpRecord()],
         }
@@ -94,10 +96,10 @@ class StandbyCommands:
         except (KeyError, TypeError, ValueError, OverflowError, AttributeError) as error:
             raise RequestRefused(ErrorCode.INVALID_CONFIG, f"The standby command is malformed: {error!r}") from error
 
-    def on_activation(self, link: StandbyLink) -> list[MetadataRecord]:
-        """The records for a link in the controller's settings. It remains there after a promotion, and then has no effect."""
+    def on_activation(self, configured: StandbyLink, link: StandbyLink) -> list[MetadataRecord]:
+        """The records for a link in the controller's settings, whose stored form is `link`. After a promotion, it has no effect."""
         state = self._state
-        digest = sha256(link.to_text().encode()).hexdigest()
+        digest = sha256(configured.to_text().encode()).hexdigest()
         if self._is_new:
             return self._start_following(link, StandbyState(configured_link=digest), {})
         if state.role == stored.STANDBY and digest != state.configured_link:

@@ -56,6 +56,8 @@ LATER_POINT: Final = "later.point"
 UNSAVED: Final = "unsaved."
 # The link over which a promoted cluster checks whether its predecessor accepts writes. It never stops that cluster.
 PREDECESSOR_LINK: Final = "predecessor.link"
+# The ids of the cluster secrets that this standby accepts, although its primary has retired them.
+RETIRED_SECRETS: Final = "retired.secrets"
 # Another cluster of this history that accepts writes (`OtherPrimary`).
 OTHER_PRIMARY: Final = "other.primary"
 # The prefix of the standbys whose promotion does not stop this cluster: an operator has removed them, or resumed the writes by force.

@@ -63,6 +63,9 @@ RELEASE: Final = "release"
 # The query of a standby's controller to its brokers.
 PROGRESS: Final = "progress"
 
+# As a query, the ids of a broker's cluster secrets, and those of the standbys. As a command, a standby's report of its own.
+SECRETS: Final = "secrets"
+
 # Commands of an operator.
 FOLLOW: Final = "follow"
 PROMOTE: Final = "promote"

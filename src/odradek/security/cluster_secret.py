@@ -12,6 +12,7 @@ from odradek.security.pem import certificates_in, private_key_in
 CURRENT_FILE: Final = "cluster.secret"
 NEXT_FILE: Final = "next.secret"
 PREVIOUS_FILE: Final = "previous.secret"
+RETIRED_FILE: Final = "retired.txt"
 ADMIN_USER: Final = "admin"
 NODE_USER: Final = "node"
 NODE_PASSWORD: Final = "password"

@@ -9,7 +9,7 @@ from odradek.metadata import standby_state as stored
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.standby_offsets import later_point, leases_of
 from odradek.protocol.standby import StandbyStatus
-from odradek.standby import inherited_defaults, separate_users
+from odradek.standby import inherited_defaults, link_warnings, separate_users
 
 RESTORED: Final = "this cluster was restored from a standby's backup; `odradek standby promote --force` makes it accept writes"
 
@@ -23,7 +23,7 @@ def has_unheard_standby(image: MetadataImage, since_ms: int) -> bool:
 
 def lasting_warnings(image: MetadataImage, cluster_id: str, now_ms: int) -> list[str]:
     """The warnings that last until an operator acts."""
-    warnings = [*inherited_defaults.warnings(image), *separate_users.warnings(image)]
+    warnings = [*inherited_defaults.warnings(image), *separate_users.warnings(image), *link_warnings.warnings(image)]
     other = stored.other_primary(image, now_ms)
     if other is None:
         return warnings

@@ -82,7 +82,7 @@ def test_standby_copies_users_and_acls_and_keeps_its_own():
 
 def test_standby_uses_the_credentials_in_its_settings():
     text = "\n".join(f"{name}={value}" for name, value in link_settings("secret").items())
-    pair = Pair(east=secured("east"), west=secured("west") | following(text))
+    pair = Pair(east=secured("east"), west=secured("west") | following(text) | {"delegation.token.secret.key": "west"})
 
     async def scenario():
         await pair.start()

@@ -67,8 +67,16 @@ class CredentialWatch:
             (expiry.expires_ms, expiry.store[:DESCRIBED_NAME_LENGTH_MAX], expiry.subject[:DESCRIBED_NAME_LENGTH_MAX])
             for expiry in sorted(self._expiries())[:DESCRIBED_CERTIFICATES_MAX]
         ]
-        accepted = [] if self._used_id is None else list(dict.fromkeys([*self.secrets.by_id, self._used_id]))
-        return json.dumps({"certificates": certificates, "uses": self._used_id, "accepts": accepted})
+        return json.dumps({"certificates": certificates, "uses": self._used_id, "accepts": self.accepted_ids})
+
+    @property
+    def used_id(self) -> str | None:
+        return self._used_id
+
+    @property
+    def accepted_ids(self) -> list[str]:
+        """The first is the secret of the next start."""
+        return [] if self._used_id is None else list(dict.fromkeys([*self.secrets.by_id, self._used_id]))
 
     async def _watch_certificates(self) -> None:
         while True:

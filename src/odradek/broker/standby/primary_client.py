@@ -7,6 +7,7 @@ from typing import Final, TypeVar, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import ProtocolViolation, RequestRefused
+from odradek.broker.standby.link_protection import opened
 from odradek.broker.standby.parts import StandbyParts
 from odradek.config.broker.listeners import SecurityProtocol, security_protocols
 from odradek.config.broker.standby_link import LISTENER, StandbyLink, addresses_in
@@ -33,7 +34,7 @@ class PrimaryClient:
 
     def __init__(self, parts: StandbyParts, link: StandbyLink, known_servers: Callable[[], str] = str) -> None:
         """`known_servers` returns the primary's brokers, in case those of the link are gone. Raises SettingError if it is unusable."""
-        self._link = link
+        link = self._link = opened(link, parts.configuration.static)
         self._known_servers = known_servers
         self._client = PeerClient(_network_of(parts, link), CLIENT_ID)
         self._turn = parts.node_id

@@ -8,8 +8,10 @@ from contextlib import suppress
 from functools import partial
 from typing import Final, final
 
+from odradek.broker.standby import link_protection
 from odradek.broker.standby.copies import Copies
 from odradek.broker.standby.driver import RETRY_S, RoleDriver, Term, TermEnded
+from odradek.broker.standby.link_keeper import LinkKeeper
 from odradek.broker.standby.parts import StandbyParts, wait_for_event
 from odradek.broker.standby.primary_client import PrimaryClient
 from odradek.broker.standby.snapshots import Snapshots
@@ -47,6 +49,7 @@ class StandbyService:
         self._copying: asyncio.Task[None] | None = None
         self._watching: asyncio.Task[None] | None = None
         self._driving: asyncio.Task[None] | None = None
+        self._keeping_link: asyncio.Task[None] | None = None
         self._is_closed = False
         self._started_ms = parts.clock.now_ms()
 
@@ -71,11 +74,16 @@ class StandbyService:
         if link is not None:
             link.check()
             require_protection(link, self.parts.configuration.static)
+            link_protection.protected(link, self.parts.configuration.static).check()
             self.parts.controller.after_activation = partial(self._configured_records, link)
 
     def _configured_records(self, link: StandbyLink) -> list[MetadataRecord]:
         image = self.parts.controller.controller.image
-        records = StandbyCommands(image=image, cluster_id=self.parts.cluster_id, now_ms=self.parts.clock.now_ms()).on_activation(link)
+        stored_text = stored.standby_values(image).get(stored.LINK)
+        stored_link = None if stored_text is None else StandbyLink.from_text(stored_text)
+        protected = link_protection.replacement(stored_link, link, self.parts.configuration.static)
+        commands = StandbyCommands(image=image, cluster_id=self.parts.cluster_id, now_ms=self.parts.clock.now_ms())
+        records = commands.on_activation(link, protected)
         if not records and standby_state(image) is NO_STATE:
             log.warning("odradek.standby.of has no effect, because this cluster has topics; `odradek standby rejoin` makes it a standby")
         return records
@@ -109,7 +117,7 @@ class StandbyService:
     def close(self) -> None:
         self._is_closed = True
         self.copies.stop()
-        for task in (self._copying, self._watching, self._driving):
+        for task in (self._copying, self._watching, self._driving, self._keeping_link):
             if task is not None:
                 task.cancel()
 
@@ -125,7 +133,15 @@ class StandbyService:
                     self._driving.cancel()
                 running = term
                 self._driving = None if term is None else self.parts.tasks.keep(partial(self._drive, term), name="standby")
+                self._keep_link(None if term is None else term.link or term.watched_link)
             await wait_for_event(self._wake, TERM_CHECK_S)
+
+    def _keep_link(self, link_text: str | None) -> None:
+        if self._keeping_link is not None:
+            self._keeping_link.cancel()
+            self._keeping_link = None
+        if link_text is not None and StandbyLink.from_text(link_text).has_credentials:
+            self._keeping_link = self.parts.tasks.keep(LinkKeeper(self.parts, link_text).run, name="standby")
 
     async def _drive(self, term: Term) -> None:
         """Run a term until it is cancelled. If a commit has failed, the term starts again from the stored state."""

@@ -22,7 +22,16 @@ from odradek.cli.problems import CommandFailed
 from odradek.config.properties import format_properties
 from odradek.config.properties_file import parse_properties_file
 from odradek.net.credential_files import PUBLIC, remove_credentials, replace_credentials
-from odradek.security.cluster_secret import ADMIN_USER, CURRENT_FILE, NEXT_FILE, NODE_PASSWORD, PREVIOUS_FILE, TOKEN_SECRET, ClusterSecret
+from odradek.security.cluster_secret import (
+    ADMIN_USER,
+    CURRENT_FILE,
+    NEXT_FILE,
+    NODE_PASSWORD,
+    PREVIOUS_FILE,
+    RETIRED_FILE,
+    TOKEN_SECRET,
+    ClusterSecret,
+)
 
 USER: Final = ADMIN_USER
 PASSWORD_BYTES: Final = 24
@@ -87,7 +96,7 @@ class SecurityFolder:
     @property
     def retired_secrets(self) -> Path:
         """The ids of the secrets that rotations have replaced."""
-        return self.directory / "retired.txt"
+        return self.directory / RETIRED_FILE
 
     @property
     def users(self) -> Path:

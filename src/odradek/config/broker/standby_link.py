@@ -17,6 +17,12 @@ from odradek.config.settings import Settings
 LISTENER: Final = "PRIMARY"
 # The link is one string in a metadata record.
 LINK_LENGTH_MAX: Final = 30_000
+# A stored link has one of these settings instead of its credentials (`broker/standby/link_protection.py`).
+SHARED_SECRET: Final = "odradek.shared.secret"
+ENCRYPTED: Final = "odradek.encrypted"
+_CREDENTIALS: Final = ("sasl.password", "ssl.keystore.key", "ssl.keystore.password", "ssl.key.password")
+SECRET_SETTINGS: Final = (*_CREDENTIALS, "sasl.jaas.config", "ssl.truststore.password", "sasl.oauthbearer.client.credentials.client.secret")
+_CERTIFICATE_SETTINGS: Final = ("ssl.keystore.location", "ssl.keystore.key", "ssl.keystore.certificate.chain")
 _PROTOCOLS: Final = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 
 
@@ -56,9 +62,18 @@ class StandbyLink(NamedTuple):
         return self.settings.get("sasl.mechanism", "GSSAPI").upper()
 
     @property
+    def uses_shared_secret(self) -> bool:
+        return SHARED_SECRET in self.settings
+
+    @property
+    def has_clear_credentials(self) -> bool:
+        """Whether the link has a password or a private key. The JAAS entry for Kerberos has neither."""
+        return any(self.settings.get(name) for name in _CREDENTIALS) or "password" in self.settings.get("sasl.jaas.config", "")
+
+    @property
     def has_credentials(self) -> bool:
         """Whether the link authenticates, with SASL or with a client certificate."""
-        has_certificate = any(self.settings.get(name) for name in ("ssl.keystore.location", "ssl.keystore.key"))
+        has_certificate = any(self.settings.get(name) for name in _CERTIFICATE_SETTINGS)
         protocol = self.settings.get("security.protocol", "").upper()
         return protocol.startswith("SASL") or (protocol == "SSL" and has_certificate)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 
 from odradek.cli.cluster.secret import rotation
-from odradek.cli.cluster.secret.brokers import add_checked_step_arguments, require_of_brokers
+from odradek.cli.cluster.secret.brokers import Requirement, add_checked_step_arguments, require_of_brokers
 from odradek.cli.cluster.secret.machine import opened_folder, show_result
 from odradek.cli.node.security_folder import read_secret
 from odradek.cli.problems import CommandFailed
@@ -23,12 +23,11 @@ def run(options: argparse.Namespace) -> int:
         if not folder.next_secret.exists():
             raise CommandFailed("this machine has no new secret to discard")
         secret = read_secret(folder.next_secret)
-        require_of_brokers(
-            options,
-            folder,
+        uses_old = Requirement(
             lambda broker: secret.id not in (broker.used_secret, broker.accepted_secrets[0]),
             otherwise=f"has switched to secret {secret.id}",
             help_line=help_line,
         )
+        require_of_brokers(options, folder, uses_old)
         rotation.cancel(folder)
     return show_result(options, secret, "discarded")

@@ -7,6 +7,7 @@ from typing import Final
 
 from odradek.cli.cluster.secret.brokers import broker_secrets, connect_as_node
 from odradek.cli.cluster.secret.machine import add_data_argument, opened_folder
+from odradek.cli.cluster.secret.standbys import other_clusters
 from odradek.cli.common.cluster_command import Report, add_cluster_arguments, perform
 from odradek.cli.node.security_folder import current_secret, read_secret, retired_ids
 from odradek.cli.output.table import lines_of
@@ -15,6 +16,8 @@ from odradek.client.admin.admin_client import AdminClient
 from odradek.client.tracing.calls import BrokerCredentials
 
 COLUMNS: Final = ("broker", "address", "uses", "accepts", "next_step")
+# Shown only if a standby shares the secret.
+STANDBY_COLUMN: Final = "standby"
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -35,6 +38,8 @@ def run(options: argparse.Namespace) -> int:
             CommandFailed(f"broker {node_id} {accepted_id}") for node_id, accepted_id in found.items() if isinstance(accepted_id, str)
         ]
         brokers = {node_id: accepted_id for node_id, accepted_id in found.items() if not isinstance(accepted_id, str)}
+        peers = await other_clusters(admin, brokers, {current_id, *next_ids, *old_ids})
+        failures += [CommandFailed(f"standby {cluster_id} has not reported its secrets") for cluster_id in peers.silent_ids]
         # The rotation may have started on another machine.
         others = [
             accepted_id
@@ -48,7 +53,15 @@ def run(options: argparse.Namespace) -> int:
             address = str(known.address) if (known := admin.broker(node_id)) else None
             cells = node_id, address, broker.used_secret, broker.accepted_secrets, _next_step(broker, newest_id)
             rows.append(dict(zip(COLUMNS, cells, strict=True)))
-        return Report(lines_of(options.output, COLUMNS, rows), failures)
+        for (cluster_id, node_id), reported in peers.standby_brokers.items():
+            if isinstance(reported, str):
+                failures.append(CommandFailed(f"broker {node_id} of standby {cluster_id} {reported}"))
+            else:
+                cells = node_id, None, reported.used_secret, reported.accepted_secrets, _next_step(reported, newest_id)
+                rows.append({**dict(zip(COLUMNS, cells, strict=True)), STANDBY_COLUMN: cluster_id})
+        if not peers.standby_brokers:
+            return Report(lines_of(options.output, COLUMNS, rows), failures)
+        return Report(lines_of(options.output, (*COLUMNS, STANDBY_COLUMN), [{STANDBY_COLUMN: None, **row} for row in rows]), failures)
 
     return perform(options, report)
 

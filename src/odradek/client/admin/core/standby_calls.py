@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
-from typing import Generic, final
+from typing import Final, Generic, final
 
+from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.client.admin.core.cluster_calls import AT_CONTROLLER, WHOLE_CLUSTER
 from odradek.client.connection.core.keyed_call import ApiResult, Ask, K, Lookup
@@ -13,6 +14,8 @@ from odradek.protocol.message import Message
 from odradek.protocol.messages.describe_configs import DescribeConfigsResponse
 from odradek.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsResponse
 from odradek.protocol.standby import Json, command_offset, command_request, query_request, query_result
+
+PERMISSIONS: Final = "Promoting, rejoining and removing a standby require both Alter and AlterConfigs on the cluster."
 
 
 @final
@@ -55,7 +58,8 @@ class StandbyCommand:
         try:
             command_offset(response)
         except RequestRefused as error:
-            api_result.add_error(WHOLE_CLUSTER, error.code, error.message, AT_CONTROLLER)
+            is_denied = error.code is ErrorCode.CLUSTER_AUTHORIZATION_FAILED
+            api_result.add_error(WHOLE_CLUSTER, error.code, PERMISSIONS if is_denied else error.message, AT_CONTROLLER)
         else:
             api_result.done[WHOLE_CLUSTER] = None
         return api_result

@@ -1,0 +1,92 @@
+"""The password with which a standby authenticates at its primary is not in its stored files."""
+
+import asyncio
+
+import pytest
+
+from odradek.base.errors import RequestRefused, SettingError
+from odradek.broker.standby.link_protection import opened, protected
+from odradek.config.broker.standby_link import ENCRYPTED, SHARED_SECRET, StandbyLink
+from odradek.config.broker.table import BROKER_SETTINGS
+from odradek.config.settings import Settings
+from odradek.controller.fork import forked_image
+from odradek.metadata.standby_state import LINK, PREDECESSOR_LINK, standby_values
+from odradek.protocol import standby
+from tests.broker.standby.pair import Pair, promote, restart, values_in, write
+from tests.broker.standby.test_security import LINK_PROPERTIES, USERS_PORT, following, link_settings, secured
+
+KEY = {"delegation.token.secret.key": "the key of west"}
+STORED_PASSWORD = '"sasl.password"'
+
+
+def links_of(image):
+    return [text for name, text in standby_values(image).items() if name in (LINK, PREDECESSOR_LINK)]
+
+
+@pytest.mark.parametrize("is_configured", [True, False])
+def test_link_is_encrypted_and_still_stops_the_old_primary(is_configured):
+    pair = Pair(
+        east=secured("east"), west=secured("west") | KEY | (following(LINK_PROPERTIES) if is_configured else {"odradek.standby.of": ""})
+    )
+
+    async def scenario():
+        await pair.east.start()
+        await pair.west.start()
+        if not is_configured:
+            await pair.west.command(standby.FOLLOW, servers=f"east-1:{USERS_PORT}", settings=link_settings("secret"))
+        await pair.west.until_applied()
+        assert [STORED_PASSWORD in text for text in links_of(pair.west.image)] == [False]
+        assert (await pair.west.catch_up()).warnings == ()
+
+        await promote(pair.west, force=True)
+        await pair.west.until("stop the old primary", lambda status: status.is_predecessor_stopped)
+
+        assert [STORED_PASSWORD in text for text in links_of(pair.west.image)] == [False]
+
+    pair.run(scenario)
+
+
+def test_clear_link_is_reported_and_encrypted_once_every_broker_has_the_key():
+    pair = Pair(east=secured("east"), west=secured("west") | following(LINK_PROPERTIES))
+
+    async def scenario():
+        await pair.start()
+        assert "in clear text" in (await pair.west.catch_up()).warnings[0]
+        assert links_of(forked_image(pair.west.image, {1}, "fork", 1, pair.west.image.offset)) == []
+
+        await restart(pair.west, KEY)
+        await pair.west.until("encrypt its link", lambda status: not status.warnings)
+        await write(pair.east, "a")
+        await pair.west.catch_up()
+        assert await values_in(pair.west) == ["a"]
+        assert [STORED_PASSWORD in text for text in links_of(pair.west.image)] == [False]
+
+        await restart(pair.west, {"delegation.token.secret.key": "another key"})
+        await pair.west.until("name the key", lambda status: "cannot be decrypted" in status.problem)
+        await pair.west.command(standby.FOLLOW, servers=f"east-1:{USERS_PORT}", settings=link_settings("secret"))
+        await asyncio.sleep(1)
+        assert (await pair.west.catch_up()).problem == ""
+
+    pair.run(scenario)
+
+
+@pytest.mark.parametrize("name", [ENCRYPTED, SHARED_SECRET])
+def test_command_cannot_name_a_stored_form(name):
+    pair = Pair()
+
+    async def scenario():
+        await pair.start()
+        with pytest.raises(RequestRefused, match="is not a client setting"):
+            await pair.west.command(standby.FOLLOW, servers=pair.east.servers, settings={name: "true"})
+
+    pair.run(scenario)
+
+
+def test_encrypted_password_opens_only_with_the_other_settings_of_its_link():
+    node = Settings.of(BROKER_SETTINGS, KEY)
+    link = StandbyLink("east-1:9092", link_settings("secret") | {"security.protocol": "SASL_SSL"})
+    stored = protected(link, node)
+
+    assert (opened(stored, node), protected(stored, node)) == (link, stored)
+    with pytest.raises(SettingError, match="cannot be decrypted"):
+        opened(stored._replace(settings={**stored.settings, "security.protocol": "SASL_PLAINTEXT"}), node)
