@@ -45,6 +45,8 @@ class TaskEnvironment:
     follows_java: bool = False
     # `timestamp.max.ahead.ms`, which the runtime can change.
     max_ahead_ms: int = -1
+    # That limit does not apply to the record timestamps of these topics. A broker has checked them, so the clock was set back since.
+    checked_topics: frozenset[str] = frozenset()
     # Whether a timestamp far ahead of `now_ms` is logged. That needs a real clock, and matters only to operators that depend on time.
     warns_of_future: bool = False
     late_topic: str | None = None

@@ -48,7 +48,7 @@ class TimestampCheck:
         unit = next((unit for unit, numbers in _UNITS.items() if is_extracted and timestamp in numbers), None)
         if unit is not None:
             source.warn_once(f"timestamp= appears to return {unit}; return milliseconds or a datetime")
-        if 0 <= limit_ms < timestamp - now_ms:
+        if 0 <= limit_ms < timestamp - now_ms and (is_extracted or self._context.metadata().topic not in self._environment.checked_topics):
             raise ValueError(
                 f"the timestamp {timestamp} is {timestamp - now_ms} ms ahead of the clock, and the limit is {limit_ms} ms "
                 "(timestamp.max.ahead.ms); to skip such records, set processing.exception.handler=continue"

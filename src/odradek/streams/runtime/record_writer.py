@@ -35,6 +35,7 @@ from odradek.streams.records import OutputRecord
 from odradek.streams.runtime.batch_scans import with_largest_value
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.error_handling import ErrorHandlers, ProductionError
+from odradek.streams.runtime.future_timestamps import TimestampLimit
 from odradek.streams.runtime.membership import Membership
 from odradek.streams.runtime.oversized_records import size_of, too_large
 from odradek.streams.runtime.retention_markers import RetentionMarkers
@@ -94,6 +95,7 @@ class RecordWriter:
         self.membership: Membership
         # None with exactly-once, where the coordinator rejects the transaction of an evicted member.
         self._lease: WriteLease | None = None
+        self._timestamp_limit: TimestampLimit | None = None
 
     @property
     def producer(self) -> Producer:
@@ -109,6 +111,14 @@ class RecordWriter:
                 self._lease = WriteLease(self.membership, self._clients.environment.now_ms, poll_s=self._clients.settings[POLL_MS] / 1_000)
             self._producer = await self._clients.producer(lease=self._lease).start()
             self.history = None if self._is_transactional else self._producer.track_history()
+
+    @property
+    def limits_timestamps(self) -> bool:
+        return self._timestamp_limit is not None
+
+    def limit_timestamps(self) -> None:
+        """From now on, replace each timestamp that is too far ahead for a broker."""
+        self._timestamp_limit = TimestampLimit(self._clients.environment.now_ms)
 
     def on_poll(self) -> None:
         if self._lease is not None:
@@ -174,6 +184,8 @@ class RecordWriter:
             await self._send_output(task, output)
 
     async def _send_output(self, task: TaskContext, output: list[OutputRecord]) -> None:
+        if self._timestamp_limit is not None:
+            output = self._timestamp_limit.apply(output)
         by_topic = _by_topic(output)
         for topic, records in by_topic.items():
             self._largest[topic] = with_largest_value(records, self._largest.get(topic))
@@ -245,6 +257,8 @@ class RecordWriter:
     async def _send_dead_letters(self) -> None:
         if records := self._handlers.dead_letters:
             self._handlers.dead_letters = []
+            if self._timestamp_limit is not None:
+                records = self._timestamp_limit.apply(records)
             self._begin()
             # The error headers can push a record over the limit. They still identify it by topic, partition and offset.
             fitting = [one if size_of(one) <= self._record_size_max else (one[0], None, None, None, *one[4:]) for one in records]

@@ -48,6 +48,7 @@ class TaskFactory:
         self._depends_on_time = bool(plan.needed)
         self.watermarks = plan if plan.needed and not settings.follows_java else None
         self.max_ahead_ms = settings[MAX_AHEAD_MS]
+        self.checked_topics: frozenset[str] = frozenset()
         self._clients = clients
         self._directory = directory
         self._handlers = handlers
@@ -94,6 +95,7 @@ class TaskFactory:
             settings=self._settings.given,
             follows_java=self._settings.follows_java,
             max_ahead_ms=-1 if part.is_global else self.max_ahead_ms,
+            checked_topics=self.checked_topics,
             warns_of_future=self._depends_on_time and not part.is_global,
             defers_long_flushes=True,
             pacer=self._pacer,

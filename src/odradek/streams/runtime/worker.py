@@ -33,6 +33,7 @@ from odradek.streams.runtime.classic_membership import ClassicMembership
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.cohort import SHARED_BYTES_MAX, SHARED_RECORDS_MAX, CohortMember
 from odradek.streams.runtime.error_handling import ErrorHandlers, ensure_dead_letter_topic
+from odradek.streams.runtime.future_timestamps import BROKER_MAX_AHEAD_MS, checked_topics
 from odradek.streams.runtime.global_stores import GlobalStores
 from odradek.streams.runtime.handover import Handover, is_sender
 from odradek.streams.runtime.history_guard import HistoryGuard, WritesLost
@@ -83,8 +84,6 @@ _SLOW_PERIOD_S: Final = 600.0
 # With exactly_once_v2 and at most this commit interval, output waits for the commit, so no transaction is open while operators run.
 _DEFERRING_INTERVAL_MS_MAX: Final = 1_000
 _DEFERRED_RECORDS_MAX: Final = 20_000
-# The default of the broker's `message.timestamp.after.max.ms`.
-_BROKER_MAX_AHEAD_MS: Final = 3_600_000
 _SHUTDOWN_REQUEST_S: Final = 60.0
 _FAILING_COMMIT_S: Final = 10.0
 # Failures are unrelated if they are this much more than `task.timeout.ms` apart. One attempt can take a minute to time out.
@@ -167,6 +166,7 @@ class Worker:
         self._tasks: TaskSet
         self._restorer: ChangelogReader
         self._restoring: asyncio.Task[None]
+        self._admin: AdminClient
         self._membership: Membership
         self._positions: PositionTopic
         self._history: HistoryGuard
@@ -206,6 +206,7 @@ class Worker:
             self._end_poll()
 
     async def _start(self, stack: AsyncExitStack, admin: AdminClient) -> None:
+        self._admin = admin
         """The stack closes the tasks, aborts the transaction, and only then leaves the group."""
         watch = TableWatch(admin, self._clients.environment.now_ms, _warn_of_table)
         if tables := self.topology.table_topics():
@@ -790,9 +791,8 @@ class Worker:
             self._needs_producer = True
             self._tasks.note_rewind(error)
         self._tasks.stop([*self._tasks.running, *self._tasks.restoring])
-        if isinstance(error, BrokerError) and error.code == ErrorCode.INVALID_TIMESTAMP and self._factory.max_ahead_ms < 0:
-            # No handler can skip a changelog record. With a limit, the next attempt fails on the input record, which a handler can skip.
-            self._factory.max_ahead_ms = _BROKER_MAX_AHEAD_MS
+        if isinstance(error, BrokerError) and error.code == ErrorCode.INVALID_TIMESTAMP and not self._writer.limits_timestamps:
+            self._writer.limit_timestamps()
         elif not _is_recoverable(error):
             raise error
         self._note_failure(error)
@@ -810,6 +810,11 @@ class Worker:
         await self._writer.reset(replaces_producer=self._needs_producer)
         self._needs_producer = False
         await self._refresh_partition_counts()
+        if self._writer.limits_timestamps and self._factory.max_ahead_ms < 0:
+            # A record with a wrong timestamp now fails at its source, where a handler can skip it before it advances time.
+            sources = {topic for part in self._factory.parts.values() for topic in part.source_topics}
+            self._factory.checked_topics = await checked_topics(self._admin, sources)
+            self._factory.max_ahead_ms = BROKER_MAX_AHEAD_MS
         self._needs_reset = False
         self._commit_due_s = self._clock() + self._settings.commit_interval_ms / 1_000
 
