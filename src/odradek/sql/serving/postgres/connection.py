@@ -532,8 +532,16 @@ class Connection:
 
 def _sqlstate(error: SqlError) -> str:
     code = next((code for kind, code in _CODE_BY_ERROR.items() if isinstance(error, kind)), None)
-    default = messages.DATA_EXCEPTION if isinstance(error, EvaluationError) else messages.INVALID_STATEMENT
-    return code or sqlstate_of(error) or default
+    return code or sqlstate_of(error) or _default_sqlstate(error)
+
+
+def _default_sqlstate(error: SqlError) -> str:
+    if isinstance(error, Unavailable):
+        # Drivers report class 42 as a bug in the statement, which no application retries.
+        return messages.SYSTEM_ERROR
+    if isinstance(error, EvaluationError):
+        return messages.DATA_EXCEPTION
+    return messages.INVALID_STATEMENT
 
 
 def _target(body: Body) -> tuple[bytes, str]:
