@@ -42,6 +42,7 @@ LONG_FILES = (
     "tests/tooling/test_install.py",
     "tests/tooling/test_make_run.py",
     "tests/tooling/test_last_release.py",
+    "tests/year/test_month.py",
 )
 
 
