@@ -15,7 +15,7 @@ from odradek.base.decision import Decision
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused, SettingError
 from odradek.base.identifiers import Uuid
-from odradek.config.broker.standby_link import StandbyLink
+from odradek.config.broker.standby_link import StandbyLink, addresses_in
 from odradek.metadata import standby_state as stored
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.record_codec import MetadataRecord
@@ -48,6 +48,7 @@ from odradek.protocol.standby import Json
 
 STANDBYS_MAX: Final = 8
 CLUSTER_ID_LENGTH_MAX: Final = 255
+SERVERS_LENGTH_MAX: Final = 3_000
 
 
 def expired_leases(image: MetadataImage, now_ms: int, lease_ms: int) -> list[MetadataRecord]:
@@ -132,13 +133,17 @@ class StandbyCommands:
         is_standby = state.role == stored.STANDBY
         own_history = (state.peer_id, state.peer_generation) if is_standby else (self.cluster_id, history_generation(self.image))
         is_same_history = is_standby and (own_history == primary_history or not state.peer_id)
-        if is_same_history and not state.is_halted and not is_restored_standby(self.image):
+        # A full standby gives up its point, after which it can free more space.
+        must_start_again = state.is_halted or (state.is_full and not state.is_saving) or is_restored_standby(self.image)
+        if is_same_history and not must_start_again:
             return [value_record(stored.LINK, link.to_text())]
         if state.request:
             raise _rejected("A promotion of this cluster was requested. Cancel it first.")
         is_forked = own_history == (primary["predecessor_id"], primary["predecessor_generation"])
         is_predecessor = not is_standby and primary["predecessor_id"] == self.cluster_id and state.generation < primary_history[1]
-        is_restored_after_fork = is_predecessor and generation_of(self.image) > primary["predecessor_generation"]
+        fork_history = (primary["predecessor_id"], primary["predecessor_generation"])
+        is_sibling = not is_standby and bool(state.predecessor_id) and (state.predecessor_id, state.predecessor_generation) == fork_history
+        is_restored_after_fork = is_sibling or (is_predecessor and generation_of(self.image) > primary["predecessor_generation"])
         if self._has_topics and not is_same_history and not is_forked and not is_restored_after_fork:
             raise _rejected(
                 f"Cluster {primary['cluster_id']} was not promoted from the history that this cluster has, so nothing was changed. "
@@ -155,7 +160,7 @@ class StandbyCommands:
             must_clear=is_standby,
         )
         # A backup from before an earlier failover can differ anywhere. Without a fork, all its records are saved.
-        has_common_records = is_forked or state.generation == primary["predecessor_generation"]
+        has_common_records = is_forked or is_sibling or state.generation == primary["predecessor_generation"]
         return self._start_following(link, following, primary["point"] if following.is_saving and has_common_records else {})
 
     def _start_following(self, link: StandbyLink, wanted: StandbyState, fork: Mapping[str, str]) -> list[MetadataRecord]:
@@ -163,7 +168,7 @@ class StandbyCommands:
         image = self.image
         records: list[MetadataRecord] = [value_record(stored.LINK, link.to_text())]
         records += stored.removal_records(image, (stored.POINT_MS, stored.LAG_RECORDS, stored.UNSAVED))
-        records += stored.removal_records(image, (stored.PREDECESSOR_LINK, stored.OTHER_PRIMARY, stored.DISMISSED_STANDBY))
+        records += stored.removal_records(image, (stored.PREDECESSOR_LINK, stored.OTHER_PRIMARY, stored.DISMISSED_STANDBY, stored.SIBLING))
         records += later_point_removal_records(image)
         records += point_text_records(image, fork)
         if self._is_new:
@@ -255,8 +260,13 @@ class StandbyCommands:
         if standby_id in leases_of(self.image):
             records += [*lease_removal_records(self.image, standby_id), _dismissal_record(standby_id)]
         if standby_id == self._state.predecessor_id:
-            records += stored.removal_records(self.image, (stored.LINK, stored.PREDECESSOR_LINK, stored.OTHER_PRIMARY))
-        return records
+            records += stored.removal_records(self.image, (stored.LINK, stored.PREDECESSOR_LINK, stored.OTHER_PRIMARY, stored.SIBLING))
+        return records + self._forgetting_sibling(standby_id)
+
+    def _forgetting_sibling(self, cluster_id: str) -> list[MetadataRecord]:
+        if cluster_id not in stored.values_under(self.image, stored.SIBLING):
+            return []
+        return [value_record(f"{stored.SIBLING}{cluster_id}", None), stored.other_primary_removal(cluster_id)]
 
     # A standby's commands
 
@@ -267,7 +277,18 @@ class StandbyCommands:
         if standby_id not in leases and len(leases) >= STANDBYS_MAX:
             raise _rejected(f"The primary already has {STANDBYS_MAX} standbys. Remove one with `odradek standby remove`.")
         lease = leases.get(standby_id, Lease("", 0))._replace(id=str(command["lease"])[:CLUSTER_ID_LENGTH_MAX], renewed_ms=self.now_ms)
-        return [lease.record(standby_id), *lease_offset_records(self.image, standby_id, {})]
+        records = [lease.record(standby_id), *lease_offset_records(self.image, standby_id, {})]
+        return [*records, *self._servers_records(standby_id, command), *self._forgetting_sibling(standby_id)]
+
+    def _servers_records(self, standby_id: str, command: Json) -> list[MetadataRecord]:
+        """Store a standby's addresses, for the other standbys. One of 0.6.0 sends none."""
+        key, servers = f"{stored.STANDBY_SERVERS}{standby_id}", str(command.get("servers", ""))
+        if not servers or standby_values(self.image).get(key) == servers:
+            return []
+        if len(servers) > SERVERS_LENGTH_MAX:
+            raise ValueError("servers")
+        addresses_in(servers)
+        return [value_record(key, servers)]
 
     def _renew(self, command: Json) -> list[MetadataRecord]:
         standby_id = self._sender(command)
@@ -279,7 +300,7 @@ class StandbyCommands:
         if self._is_dismissed(standby_id):
             # That cluster is still a standby, so a later promotion is a new decision of the operator.
             records.append(value_record(f"{stored.DISMISSED_STANDBY}{standby_id}", None))
-        return [*records, *lease_offset_records(self.image, standby_id, ends)]
+        return [*records, *self._servers_records(standby_id, command), *lease_offset_records(self.image, standby_id, ends)]
 
     def _stop(self, command: Json) -> list[MetadataRecord]:
         """Stop the writes for a planned switch, or, if the command has a generation, because the standby was promoted."""
@@ -302,13 +323,15 @@ class StandbyCommands:
         return [] if stopped == state else [stopped.record()]
 
     def _announce(self, command: Json) -> list[MetadataRecord]:
-        """Store that a promoted standby accepts writes, as this cluster does."""
-        successor_id = self._sender(command, may_be_standby=True)
+        """Store that a promoted standby of this cluster, or of its predecessor, accepts writes as this cluster does."""
+        sender_id = self._sender(command, may_be_standby=True)
         if self._state.role != stored.PRIMARY:
             raise _rejected("This cluster does not accept writes.")
+        if command.get("is_sibling"):
+            return [OtherPrimary(sender_id, self.now_ms, is_successor=False, is_sibling=True).record()]
         if self._state.generation >= int(command["generation"]):
             raise _rejected("This cluster was promoted later, and announces itself.")
-        return [OtherPrimary(successor_id, self.now_ms, is_successor=True).record()]
+        return [OtherPrimary(sender_id, self.now_ms, is_successor=True).record()]
 
     def _resume(self, command: Json) -> list[MetadataRecord]:
         standby_id, state = self._sender(command, may_be_standby=True), self._state

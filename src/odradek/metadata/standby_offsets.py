@@ -16,7 +16,15 @@ from zlib import crc32
 from odradek.base.identifiers import Uuid
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.partition_registration import PartitionRegistration
-from odradek.metadata.standby_state import LATER_POINT, POINT_MS, removal_records, standby_state, standby_values, value_record
+from odradek.metadata.standby_state import (
+    LATER_POINT,
+    POINT_MS,
+    STANDBY_SERVERS,
+    removal_records,
+    standby_state,
+    standby_values,
+    value_record,
+)
 from odradek.protocol.internal_records.metadata import ConfigRecord
 
 POINT_BROKER: Final = -3
@@ -188,19 +196,25 @@ def leases_of(image: MetadataImage) -> dict[str, Lease]:
 
 
 def lease_offset_records(image: MetadataImage, cluster_id: str, ends: Mapping[Uuid, Sequence[int]]) -> list[ConfigRecord]:
-    """The records that store how far a standby has copied each compacted partition, and where its replicas are now."""
+    """The records that store how far a standby has copied each compacted partition, and where its replicas were at that time."""
     prefix = f"{cluster_id}/"
+    stored = image.configs.of_broker(LEASE_BROKER)
     wanted: dict[str, str] = {}
     for topic_id, offsets in ends.items():
         topic = image.topics.by_id.get(topic_id)
-        if topic is not None:
-            rows = [(end, _placement(topic.partitions[index])) for index, end in enumerate(offsets[: len(topic.partitions)])]
-            wanted.update(_texts(prefix + topic_id.hex(), rows))
+        if topic is None:
+            continue
+        rows = []
+        for index, end in enumerate(offsets[: len(topic.partitions)]):
+            earlier = _row(stored, prefix + topic_id.hex(), index)
+            # A standby renews its lease while its point is held back, and the replicas may have moved since that point.
+            rows.append(earlier if earlier is not None and earlier[0] == end else (end, _placement(topic.partitions[index])))
+        wanted.update(_texts(prefix + topic_id.hex(), rows))
     return _replacing(image, LEASE_BROKER, prefix, wanted)
 
 
 def has_same_replicas(image: MetadataImage, cluster_id: str, topic_id: Uuid, index: int) -> bool:
-    """Whether a compacted partition is in the same log directories as when that standby last renewed its lease."""
+    """Whether a compacted partition is in the same log directories as when that standby first reported its present offset."""
     row = _row(image.configs.of_broker(LEASE_BROKER), f"{cluster_id}/{topic_id.hex()}", index)
     return row is not None and row[1] == _placement(image.topics.by_id[topic_id].partitions[index])
 
@@ -210,7 +224,8 @@ def _placement(registration: PartitionRegistration) -> int:
 
 
 def lease_removal_records(image: MetadataImage, cluster_id: str) -> list[ConfigRecord]:
-    return [value_record(f"{LEASE}{cluster_id}", None), *lease_offset_records(image, cluster_id, {})]
+    keys = [f"{LEASE}{cluster_id}", f"{STANDBY_SERVERS}{cluster_id}"]
+    return [*(value_record(key, None) for key in keys), *lease_offset_records(image, cluster_id, {})]
 
 
 def copied_by_standbys(image: MetadataImage, topic_id: Uuid, index: int) -> int | None:

@@ -58,8 +58,12 @@ UNSAVED: Final = "unsaved."
 PREDECESSOR_LINK: Final = "predecessor.link"
 # The ids of the cluster secrets that this standby accepts, although its primary has retired them.
 RETIRED_SECRETS: Final = "retired.secrets"
-# Another cluster of this history that accepts writes (`OtherPrimary`).
-OTHER_PRIMARY: Final = "other.primary"
+# Prefixes of cluster ids. The other clusters of this history that accept writes (`OtherPrimary`).
+OTHER_PRIMARY: Final = "other.primary."
+# The addresses of this primary's standbys.
+STANDBY_SERVERS: Final = "standby.servers."
+# The addresses of the other standbys of this cluster's primary, or of its predecessor (`standby/siblings.py`).
+SIBLING: Final = "sibling."
 # The prefix of the standbys whose promotion does not stop this cluster: an operator has removed them, or resumed the writes by force.
 DISMISSED_STANDBY: Final = "dismissed.standby."
 # A cluster stops reporting another primary after this long without contact.
@@ -92,10 +96,14 @@ class StandbyState:
     is_saving: bool = False
     # The compacted logs may have missed tombstones, and are copied again.
     must_clear: bool = False
-    # This cluster was restored from a backup after the fork, so all its logs are copied again.
+    # This cluster was restored from a backup, or promoted too, after the fork, so all its logs are copied again.
     is_restored_after_fork: bool = False
     # Topics of the point that the primary has since deleted and created again. A promotion finds them empty.
     emptied_topics: tuple[str, ...] = ()
+    # Topics whose records in the point a full standby has deleted, because the primary had (`standby/trimming.py`).
+    trimmed_topics: tuple[str, ...] = ()
+    # A disk is full, and the point is overdue.
+    is_full: bool = False
     problem: str = ""
     is_halted: bool = False
     warnings: tuple[str, ...] = ()
@@ -103,6 +111,7 @@ class StandbyState:
     request: str = ""
     # Numbers the planned switches, so that a late request to stop cannot follow its cancellation.
     switch_number: int = 0
+    # The promotion leaves the primary running. After a promotion, this is also set if the predecessor has declined to stop.
     is_detaching: bool = False
     allows_inconsistent: bool = False
     uses_later_point: bool = False
@@ -133,23 +142,27 @@ NO_STATE: Final = StandbyState()
 
 
 class OtherPrimary(NamedTuple):
-    """A cluster that accepted writes at `seen_ms`. It was either promoted from this one, or is this one's predecessor."""
+    """A cluster that accepted writes at `seen_ms`. It is this one's successor, its sibling, or else its predecessor."""
 
     cluster_id: str
     seen_ms: int
     is_successor: bool
+    is_sibling: bool = False
 
     def record(self) -> ConfigRecord:
-        return value_record(OTHER_PRIMARY, json.dumps(self))
+        return value_record(f"{OTHER_PRIMARY}{self.cluster_id}", json.dumps(self))
 
 
-def other_primary(image: MetadataImage, now_ms: int) -> OtherPrimary | None:
-    """The other primary, if this cluster is a primary and has had contact with it recently."""
-    text = standby_values(image).get(OTHER_PRIMARY)
-    if text is None or standby_state(image).role != PRIMARY:
-        return None
-    other = OtherPrimary(*json.loads(text))
-    return other if now_ms - other.seen_ms < OTHER_PRIMARY_MS_MAX else None
+def other_primary_removal(cluster_id: str) -> ConfigRecord:
+    return value_record(f"{OTHER_PRIMARY}{cluster_id}", None)
+
+
+def other_primaries(image: MetadataImage, now_ms: int) -> list[OtherPrimary]:
+    """Those with which this cluster has had contact recently. On a standby, they are siblings that have taken over from its primary."""
+    if standby_state(image).role not in (PRIMARY, STANDBY):
+        return []
+    others = sorted(OtherPrimary(*json.loads(text)) for text in values_under(image, OTHER_PRIMARY).values())
+    return [other for other in others if now_ms - other.seen_ms < OTHER_PRIMARY_MS_MAX]
 
 
 def watched_link(image: MetadataImage) -> str | None:
@@ -168,7 +181,7 @@ def standby_state(image: MetadataImage) -> StandbyState:
 def _parsed(text: str) -> StandbyState:
     data = json.loads(text)
     known = {field.name: data[field.name] for field in fields(StandbyState) if field.name in data}
-    for name in ("emptied_topics", "warnings"):
+    for name in ("emptied_topics", "trimmed_topics", "warnings"):
         known[name] = tuple(known.get(name, ()))
     return StandbyState(**known)
 

@@ -126,10 +126,15 @@ class StandbyStatus:
     unsaved_partitions_count: int = 0
     # The offsets after its point that the latest promotion has saved.
     saved_records_count: int = 0
-    # The cluster id of this primary's predecessor or successor, if that also accepts writes.
+    # The cluster id of this primary's predecessor, successor or sibling, if that also accepts writes.
     other_primary_id: str = ""
     # Whether this promoted cluster still contacts its predecessor.
     watches_predecessor: bool = False
+    # The other standbys of this cluster's primary, or of its predecessor.
+    sibling_ids: tuple[str, ...] = ()
+    # Whether a full disk holds a standby's point back, and the first of the topics whose records it has deleted from that point.
+    is_full: bool = False
+    trimmed_topics: tuple[str, ...] = ()
 
     @property
     def accepts_writes(self) -> bool:
@@ -142,7 +147,7 @@ class StandbyStatus:
     def from_json(cls, data: Json) -> StandbyStatus:
         """Ignores the keys of later releases."""
         known = {field.name: data[field.name] for field in fields(cls) if field.name in data}
-        for name in ("warnings", "incomplete_partitions"):
+        for name in ("warnings", "incomplete_partitions", "sibling_ids", "trimmed_topics"):
             known[name] = tuple(known.get(name, ()))
         return cls(**known)
 

@@ -29,6 +29,14 @@ class Candidate(NamedTuple):
         """The first partition that the standby does not have as it was in the snapshot."""
         return next(self.all_missing(progress, recorded), None)
 
+    def is_trimmed_by(self, later: Snapshot) -> bool:
+        for topic_id, topic in self.snapshot.topics.items():
+            for index, point in enumerate(topic.partitions):
+                current = later.point_of((topic_id, index))
+                if current is None or current.start > point.start:
+                    return True
+        return False
+
     def all_missing(self, progress: Progress, recorded: Mapping[PartitionKey, PartitionPoint]) -> Iterator[PartitionKey]:
         for topic_id, topic in self.snapshot.topics.items():
             for index, point in enumerate(topic.partitions):
@@ -55,6 +63,10 @@ class Candidates:
 
     def clear(self) -> None:
         self._waiting.clear()
+
+    def drop_if_trimmed_by(self, snapshot: Snapshot) -> None:
+        """Drop the snapshots that have records which the primary has since deleted."""
+        self._waiting = [candidate for candidate in self._waiting if not candidate.is_trimmed_by(snapshot)]
 
     def drop_disrupted(self, progress: Progress) -> None:
         self._waiting = [candidate for candidate in self._waiting if progress.tokens.items() <= candidate.tokens.items()]

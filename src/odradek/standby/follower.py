@@ -4,6 +4,7 @@ The driver alternates between `on_progress`, with the reports of its brokers, an
 commits the records of each call before the next. A new active controller starts with a new `Follower`, and loses only its candidates.
 
 Invariant: a consistent point is only replaced by a later one, unless an operator rejoins or a partition has to be copied again.
+A full standby also removes from its point what the primary has deleted (`standby/trimming.py`).
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from odradek.metadata.standby_offsets import (
     stored_point,
 )
 from odradek.metadata.standby_state import StandbyState, standby_state, standby_values, value_record
-from odradek.standby import followed_metadata, rejoin
+from odradek.standby import followed_metadata, rejoin, trimming
 from odradek.standby.candidates import Candidate, Candidates
 from odradek.standby.followed_metadata import OwnCluster
 from odradek.standby.later_point import LaterCandidates
@@ -37,10 +38,15 @@ from odradek.standby.snapshot import PartitionKey, Snapshot, copied_partitions, 
 
 # The state is one string in a metadata record.
 EMPTIED_TOPICS_MAX: Final = 20
+TRIMMED_TOPICS_MAX: Final = 20
 SERVERS_MAX: Final = 10
 PROBLEM_LENGTH_MAX: Final = 2_000
 KEEP_POINT: Final = "`odradek standby promote --detach` makes this cluster a second primary with its point, and does not stop the first"
 REMEDY: Final = f"`odradek standby rejoin` follows the primary again, and {KEEP_POINT}"
+FULL_REMEDY: Final = (
+    "Add disk space, or lower the retention or delete topics on the primary. If compacted or tiered topics have filled it, "
+    "`odradek standby rejoin` gives up the point, and copies the compacted topics again"
+)
 
 
 @final
@@ -72,7 +78,7 @@ class Follower:
         """Why following this snapshot would destroy the point, or data that the primary never had."""
         state = standby_state(image)
         if state.peer_id and snapshot.generation != state.peer_generation:
-            return f"the primary has started a new history, as after a restore; only a new standby can follow it, and {KEEP_POINT}"
+            return f"the primary has started a new history, as after a restore or failback; only a new standby can follow it. {KEEP_POINT}"
         if state.has_point and snapshot.lease_id != state.lease_id:
             return f"this standby was removed, or away for longer than odradek.standby.lease.ms, and may have missed tombstones; {REMEDY}"
         recorded, changed = self._differences.recorded(image), self._differences.in_snapshot(image, snapshot)
@@ -97,6 +103,26 @@ class Follower:
             state, lease_id=lease_id, peer_id=snapshot.cluster_id, peer_generation=snapshot.generation, must_clear=has_missed_tombstones
         )
         return [leased.record()]
+
+    def space_records(self, image: MetadataImage, snapshot: Snapshot, *, is_full: bool) -> list[MetadataRecord]:
+        """On a full standby, delete what `snapshot` no longer has, without waiting for a new point. `on_snapshot` comes next."""
+        state = standby_state(image)
+        if not is_full or state.is_saving:
+            return _changed(state, replace(state, is_full=is_full))
+        if not state.has_point:
+            # The log start offsets are those of the oldest candidate.
+            self._candidates.drop_if_trimmed_by(snapshot)
+            return _changed(state, replace(state, is_full=True))
+        records = trimming.trimming_records(image, snapshot)
+        names = {topic.name for topic in snapshot.topics.values()}
+        # `on_snapshot` removes a topic whose name was reused.
+        deleted = [topic for topic in copied_topics(image) if topic.name not in names]
+        if records or deleted:
+            self._candidates.clear()
+            self._later_candidates.clear()
+        trimmed = sorted({*state.trimmed_topics, *trimming.trimmed_topics(image, snapshot), *(topic.name for topic in deleted)})
+        after = replace(state, is_full=True, trimmed_topics=tuple(trimmed[:TRIMMED_TOPICS_MAX]))
+        return [*records, *followed_metadata.removal_records([topic.id for topic in deleted]), *_changed(state, after)]
 
     def on_snapshot(self, image: MetadataImage, candidate: Candidate) -> list[MetadataRecord]:
         """Accept a new snapshot, and remove the topics that are in its way. `creation_records` comes next."""
@@ -185,7 +211,7 @@ class Follower:
     def _starting_again(self, image: MetadataImage, keys: list[PartitionKey]) -> list[MetadataRecord]:
         """Give up the point, and copy these partitions again."""
         self._candidates.clear()
-        without_point = replace(standby_state(image), has_point=False, emptied_topics=())
+        without_point = replace(standby_state(image), has_point=False, emptied_topics=(), trimmed_topics=())
         records = [*rejoin.clearing_records(image, keys), *self._dropping_later_point(image)]
         return [*records, value_record(stored.POINT_MS, None), without_point.record()]
 
@@ -213,7 +239,7 @@ class Follower:
         self.recorded = candidate
         self._newest_use_ms = {topic_id: ms for topic_id, ms in self._newest_use_ms.items() if ms >= candidate.requested_ms}
         deleted = [topic.id for topic in copied_topics(image) if topic.id not in snapshot.topics and topic.id not in self._newest_use_ms]
-        after = replace(state, has_point=True, is_rejoining=False, emptied_topics=(), problem="")
+        after = replace(state, has_point=True, is_rejoining=False, emptied_topics=(), trimmed_topics=(), is_full=False, problem="")
         records = self._snapshot_records(image, snapshot) + followed_metadata.removal_records(deleted)
         return [*records, value_record(stored.POINT_MS, str(candidate.requested_ms)), *_changed(state, after)]
 
@@ -243,6 +269,8 @@ class Follower:
 
     def obstacle(self, image: MetadataImage, progress: Progress) -> str:
         """Why the oldest snapshot is not the point yet, if there is more to it than lag."""
+        if progress.full_broker_ids and not standby_state(image).is_saving:
+            return f"a disk of broker {progress.full_broker_ids[0]} is full. {FULL_REMEDY}"
         for key, reported in progress.leaders.items():
             if reported.error:
                 return f"{partition_names(image, [key])} cannot be copied: {reported.error}"

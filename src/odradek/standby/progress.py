@@ -76,6 +76,7 @@ class Progress:
     # By broker id. A broker of 0.6.0 reports neither.
     settings: Mapping[int, BrokerSettings] = field(default_factory=dict)
     saving_numbers: Mapping[int, int] = field(default_factory=dict)
+    full_broker_ids: tuple[int, ...] = ()
 
     @classmethod
     def from_json(cls, reports: Mapping[int, Json], image: MetadataImage, before: Progress | None = None) -> Progress:
@@ -99,7 +100,8 @@ class Progress:
         tokens = {broker_id: report["token"] for broker_id, report in reports.items()}
         settings = {broker_id: BrokerSettings(*report["settings"]) for broker_id, report in reports.items() if "settings" in report}
         saving_numbers = {broker_id: report.get("saving_number", 0) for broker_id, report in reports.items()}
-        return cls(tokens, leaders, replicas, settings, saving_numbers)
+        full_broker_ids = tuple(sorted(broker_id for broker_id, report in reports.items() if report.get("is_full")))
+        return cls(tokens, leaders, replicas, settings, saving_numbers, full_broker_ids)
 
     def keys_in(self, condition: str) -> list[PartitionKey]:
         return [key for key, progress in self.leaders.items() if progress.condition == condition]

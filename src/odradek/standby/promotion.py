@@ -118,7 +118,7 @@ def begin(image: MetadataImage, progress: Progress, now_ms: int, *, is_planned: 
         else:
             records += removal_records([topic.id])
     records += point_records(image, offsets)
-    records += stored.removal_records(image, (stored.CLEARING, stored.LAG_RECORDS))
+    records += stored.removal_records(image, (stored.CLEARING, stored.LAG_RECORDS, stored.OTHER_PRIMARY))
     later = later_point(image)
     emptied_topics = state.emptied_topics
     if state.uses_later_point and later is not None:
@@ -141,6 +141,7 @@ def begin(image: MetadataImage, progress: Progress, now_ms: int, *, is_planned: 
         request="",
         problem="",
         is_halted=False,
+        is_full=False,
         is_rejoining=False,
         is_saving=False,
         is_restored_after_fork=False,
@@ -185,7 +186,8 @@ def finish(image: MetadataImage, now_ms: int) -> list[MetadataRecord]:
 
 def predecessor_answered(image: MetadataImage, *, is_stopped: bool) -> list[MetadataRecord]:
     """The old primary has learned of the promotion, and has stopped its writes or declined to. It is not asked again."""
-    return [*_watching_records(image), replace(standby_state(image), is_predecessor_stopped=is_stopped).record()]
+    answered = replace(standby_state(image), is_predecessor_stopped=is_stopped, is_detaching=not is_stopped)
+    return [*_watching_records(image), answered.record()]
 
 
 def _watching_records(image: MetadataImage) -> list[MetadataRecord]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from base64 import b64decode, b64encode
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from hashlib import sha256
 from typing import Final, NamedTuple
 
@@ -145,6 +145,9 @@ class Snapshot:
     offline: frozenset[PartitionKey] = frozenset()
     # The value of `since` in the next query. A primary of 0.6.0 sends none.
     id: str = ""
+    # The addresses of the primary's other standbys by cluster id, and the one for which it has stopped its writes.
+    siblings: Mapping[str, str] = field(default_factory=dict)
+    successor_id: str = ""
 
     @property
     def offsets(self) -> PointOffsets:
@@ -171,4 +174,6 @@ class Snapshot:
             digest=data["digest"],
             metadata=previous.metadata if previous is not None and is_known else decode_metadata(data["records"]),
             offline=frozenset((Uuid(bytes.fromhex(topic_id)), index) for topic_id, index in data.get("offline", ())),
+            siblings=data.get("siblings", {}),
+            successor_id=data.get("successor_id", ""),
         )

@@ -23,17 +23,31 @@ def has_unheard_standby(image: MetadataImage, since_ms: int) -> bool:
 
 def lasting_warnings(image: MetadataImage, cluster_id: str, now_ms: int) -> list[str]:
     """The warnings that last until an operator acts."""
-    warnings = [*inherited_defaults.warnings(image), *separate_users.warnings(image), *link_warnings.warnings(image)]
-    other = stored.other_primary(image, now_ms)
-    if other is None:
-        return warnings
+    is_primary = stored.standby_state(image).role == stored.PRIMARY
+    others = stored.other_primaries(image, now_ms)
+    about_others = [_two_primaries(cluster_id, other) if is_primary else _unprotected(other) for other in others]
+    return [*about_others, *inherited_defaults.warnings(image), *separate_users.warnings(image), *link_warnings.warnings(image)]
+
+
+def _two_primaries(cluster_id: str, other: stored.OtherPrimary) -> str:
+    problem = f"there are two primaries: cluster {other.cluster_id} also accepts writes, so the topics diverge. "
+    if other.is_sibling:
+        return problem + (
+            "Both were standbys of the same primary. `odradek standby rejoin` on either ends its writes, saves its divergent records, "
+            "and makes it a standby of the other. If both are meant to run, run `odradek standby remove OTHER_CLUSTER_ID` on both"
+        )
     old_id, new_id = (cluster_id, other.cluster_id) if other.is_successor else (other.cluster_id, cluster_id)
-    two_primaries = (
-        f"there are two primaries: cluster {other.cluster_id} also accepts writes, so the topics diverge. "
+    return problem + (
         f"`odradek standby rejoin` on cluster {old_id} ends its writes, saves its divergent records, and makes it a standby of {new_id}. "
         f"If both are meant to run, `odradek standby remove {old_id}` on cluster {new_id} ends this warning"
     )
-    return [two_primaries, *warnings]
+
+
+def _unprotected(other: stored.OtherPrimary) -> str:
+    return (
+        f"cluster {other.cluster_id} was promoted to replace the primary, and this standby does not protect it. "
+        "It follows that cluster once the old primary has stopped its writes, or after `odradek standby rejoin`"
+    )
 
 
 def standby_status(image: MetadataImage, cluster_id: str, now_ms: int) -> StandbyStatus:
@@ -44,11 +58,14 @@ def standby_status(image: MetadataImage, cluster_id: str, now_ms: int) -> Standb
     warnings = (*lasting_warnings(image, cluster_id, now_ms), *state.warnings)
     if state.emptied_topics and state.has_point:
         warnings += (f"the primary recreated these topics after the point, which has them empty: {', '.join(state.emptied_topics)}",)
+    if state.trimmed_topics and state.role == stored.STANDBY:
+        names = ", ".join(state.trimmed_topics)
+        warnings += (f"a disk was full, so the point lacks the records that the primary had deleted since, including those of {names}",)
     is_primary = state.role == stored.PRIMARY
     is_restored = stored.is_restored_standby(image)
     leases = leases_of(image)
     later = None if point_ms is None else later_point(image)
-    other = stored.other_primary(image, now_ms)
+    others = stored.other_primaries(image, now_ms) if is_primary else []
     return StandbyStatus(
         cluster_id=cluster_id,
         role=state.role,
@@ -74,6 +91,9 @@ def standby_status(image: MetadataImage, cluster_id: str, now_ms: int) -> Standb
         incomplete_partitions_count=0 if later is None else later.incomplete_count,
         unsaved_partitions_count=state.unsaved_count,
         saved_records_count=state.saved_count,
-        other_primary_id="" if other is None else other.cluster_id,
+        other_primary_id=others[0].cluster_id if others else "",
         watches_predecessor=is_primary and (stored.LINK in values or stored.PREDECESSOR_LINK in values),
+        sibling_ids=tuple(sorted(stored.values_under(image, stored.SIBLING))),
+        is_full=state.is_full,
+        trimmed_topics=state.trimmed_topics,
     )

@@ -1,12 +1,14 @@
 """What a standby copies, what it rejects, and what cannot destroy its point."""
 
 import asyncio
+from unittest.mock import patch
 
 import pytest
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.base.identifiers import TopicPartition
+from odradek.broker.replicas.partition import Partition
 from odradek.cli.node.node_id_claim import CLAIM_PREFIX, claim_node_id, release_node_id
 from odradek.client.admin.core.config_calls import Resource
 from odradek.client.admin.core.topic_calls import NewTopic
@@ -454,5 +456,27 @@ def test_standby_uses_several_connections_while_responses_are_large():
 
         assert fetchers_count() == 1
         await check_equal(pair.east, pair.west)
+
+    pair.run(scenario)
+
+
+@pytest.mark.parametrize("has_point", [True, False])
+def test_offline_partition_does_not_end_the_lease(has_point):
+    pair = Pair((3, 1), east={"odradek.standby.lease.ms": "3000"})
+
+    async def scenario():
+        await pair.east.start()
+        await create_all(pair.east, {"orders": NewTopic(1), "single": NewTopic(assignments=[[3]])})
+        await write(pair.east, "a")
+        with patch.object(Partition, "admit_write", lambda partition, _: has_point or not partition.is_copy):
+            await pair.west.start()
+            await pair.west.until("get a lease", lambda status: status.point_ms if has_point else status.lag_records)
+            lease_id = leases_of(pair.east.image)[pair.west.cluster_id].id
+            await pair.east.nodes[2].stop()
+            await asyncio.sleep(15)
+        assert leases_of(pair.east.image)[pair.west.cluster_id].id == lease_id
+        await pair.east.start()
+
+        await pair.west.catch_up()
 
     pair.run(scenario)

@@ -17,6 +17,7 @@ from odradek.broker.node import Node
 from odradek.broker.requests.context import RequestContext
 from odradek.config.broker.standby_link import ENCRYPTED, SHARED_SECRET, StandbyLink
 from odradek.metadata import standby_state as stored
+from odradek.metadata.restore_generation import generation_of
 from odradek.metadata.standby_offsets import point_texts
 from odradek.protocol import standby
 from odradek.protocol.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResponse
@@ -53,7 +54,8 @@ async def _answer(node: Node, query: Json, context: RequestContext) -> Json:
         case standby.SNAPSHOT:
             # The dispatcher drives a handler without a task until it first suspends.
             await asyncio.sleep(0)
-            return await node.open_standby().snapshots.take(query) | {"servers": _servers(node, context)}
+            snapshot = await node.open_standby().snapshots.take(query)
+            return snapshot | {"servers": _servers(node, context)} | _other_standbys(node, query["cluster_id"])
         case standby.PREPARE:
             return node.open_standby().snapshots.prepare()
         case standby.HOLD:
@@ -70,7 +72,7 @@ def _status(node: Node, context: RequestContext) -> Json:
     if node.standby is not None and node.standby.has_unheard_standby:
         status = replace(status, has_unheard_standby=True)
     if node.access is not None and not node.access.can(context, AclOperation.DESCRIBE_CONFIGS, ResourceKind.CLUSTER):
-        status = replace(status, peer_servers="", problem="", warnings=(), incomplete_partitions=())
+        status = replace(status, peer_servers="", problem="", warnings=(), incomplete_partitions=(), trimmed_topics=())
     return status.to_json()
 
 
@@ -96,6 +98,18 @@ def _fork(node: Node) -> Json:
         "predecessor_id": state.predecessor_id,
         "predecessor_generation": state.predecessor_generation,
         "point": dict(point_texts(node.image)),
+        "has_taken_over": not state.is_detaching and state.restore_generation == generation_of(node.image),
+    }
+
+
+def _other_standbys(node: Node, standby_id: str) -> Json:
+    """The addresses of this cluster's other standbys, and the one for which it has stopped its writes."""
+    state = stored.standby_state(node.image)
+    omitted = {standby_id, *stored.values_under(node.image, stored.DISMISSED_STANDBY)}
+    servers = stored.values_under(node.image, stored.STANDBY_SERVERS)
+    return {
+        "siblings": {cluster_id: text for cluster_id, text in servers.items() if cluster_id not in omitted},
+        "successor_id": state.peer_id if state.role == stored.STOPPED and state.peer_id != standby_id else "",
     }
 
 

@@ -16,7 +16,9 @@ POINT_AGE: Final = Metric("odradek_standby_point_age_seconds", (), "The age of t
 LAG: Final = Metric("odradek_standby_lag_records", (), "The records that the primary is known to have after the point.")
 HALTED: Final = Metric("odradek_standby_halted", (), "1 if this standby has stopped following until an operator acts.")
 LEASE_AGE: Final = Metric("odradek_standby_lease_age_seconds", ("standby",), "On a primary: the time since a standby renewed its lease.")
-OTHER_PRIMARY: Final = Metric("odradek_standby_two_primaries", (), "1 if this primary's predecessor or successor also accepts writes.")
+OTHER_PRIMARY: Final = Metric(
+    "odradek_standby_two_primaries", (), "1 if this primary's predecessor, successor or sibling also accepts writes."
+)
 
 
 def standby_families(image: MetadataImage, now_ms: int) -> Iterator[Family]:

@@ -12,7 +12,7 @@ from odradek.base.errors import NodeMustEnd, RequestRefused, SettingError
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.standby.changed_partitions import ChangedPartitions
 from odradek.broker.standby.fetcher import PrimaryFetcher
-from odradek.broker.standby.partition_copy import LOG_ERRORS, PartitionCopy
+from odradek.broker.standby.partition_copy import DISK_FULL, LOG_ERRORS, PartitionCopy
 from odradek.broker.standby.parts import CALL_ERRORS, StandbyParts, broker_settings, reason_of, wait_for_event
 from odradek.broker.standby.primary_client import QUICK_TIMEOUT_S, PrimaryClient
 from odradek.broker.standby.roles import ReplicaRoles
@@ -292,7 +292,7 @@ class Copies:
 
     def report(self, query: Json) -> Json:
         """The answer to PROGRESS (`standby.progress`). If `since` is the id of the previous report, it has only the changed rows."""
-        report = {"token": self._token, "settings": self.settings, "saving_number": self._saving_number}
+        report = {"token": self._token, "settings": self.settings, "saving_number": self._saving_number, "is_full": self._is_full}
         if "since" not in query:
             return report | {"partitions": self._rows_of(self._parts.partitions)}
         if query["since"] != self._report_id or self._is_saving:
@@ -320,6 +320,12 @@ class Copies:
                 progress = self._progress_of(partition, is_cleared=is_cleared)
                 rows.append([partition.topic_id.hex(), partition.index, partition.leader_epoch, *progress])
         return rows
+
+    @property
+    def _is_full(self) -> bool:
+        """A large response can be rejected while a directory still accepts small ones."""
+        directories = self._parts.logs.directories
+        return any(map(directories.is_full, directories.online())) or any(copy.error == DISK_FULL for copy in self._copies.values())
 
     def _progress_of(self, partition: Partition, *, is_cleared: bool) -> ReplicaProgress:
         held, copy, saved = partition.log, self._copies.get(partition), self._saved.get(partition)

@@ -8,14 +8,16 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Final, NamedTuple, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.broker.standby.parts import CALL_ERRORS, StandbyParts, broker_settings, reason_of
 from odradek.broker.standby.primary_client import PrimaryClient
+from odradek.broker.standby.sibling_clients import SiblingClients
 from odradek.config.broker.own_settings import STANDBY_LEASE_MS, STANDBY_POINT_INTERVAL_MS
 from odradek.config.broker.remote_settings import REMOTE_LOG_STORAGE_SYSTEM_ENABLE
 from odradek.config.broker.standby_link import StandbyLink
@@ -28,7 +30,7 @@ from odradek.metadata.standby_offsets import leases_of
 from odradek.metadata.standby_state import OtherPrimary, StandbyState, is_restored_standby, standby_state, standby_values
 from odradek.protocol import standby
 from odradek.protocol.standby import Json, StandbyStatus
-from odradek.standby import inherited_defaults, promotion, separate_users
+from odradek.standby import inherited_defaults, promotion, separate_users, siblings
 from odradek.standby.candidates import Candidate
 from odradek.standby.followed_metadata import CannotPlace, OwnCluster
 from odradek.standby.follower import Follower, halting_records, problem_records
@@ -48,10 +50,12 @@ PATIENCE_MS: Final = 3_000
 WARNING_INTERVAL_MS: Final = 60_000
 RENEWAL_MS_MAX: Final = 10_000
 LEASE_CHECK_MS_MAX: Final = 60_000
-# How often a promoted cluster checks its predecessor's role, and its brokers' static settings.
+# How often a cluster checks the roles of its predecessor and its siblings, and its brokers' static settings.
 WATCH_INTERVAL_S: Final = 5.0
 # A predecessor that has renewed its lease within this time is a standby.
 RENEWED_MS_MAX: Final = 2 * RENEWAL_MS_MAX
+# The errors of a primary that runs, but cannot take a snapshot now.
+_OF_RUNNING_PRIMARY: Final = (ErrorCode.LEADER_NOT_AVAILABLE, ErrorCode.BROKER_NOT_AVAILABLE)
 
 
 class Term(NamedTuple):
@@ -85,6 +89,10 @@ class PartitionsOffline(Exception):
     """A snapshot omits partitions of the primary, so it cannot become the consistent point."""
 
 
+class PrimaryStopped(Exception):
+    """The primary has stopped its writes for another standby, so its snapshots no longer show what the applications write."""
+
+
 @final
 class RoleDriver:
     """One term. `run` returns or raises TermEnded when it is over."""
@@ -106,6 +114,13 @@ class RoleDriver:
         self._advanced_ms = parts.clock.monotonic_ms()
         self._quiet_until_ms = 0
         self._renewed_ms: int | None = None
+        # The primary's setting is known after the first snapshot.
+        self._lease_ms = 0
+        self._has_failed_since_renewal = False
+        self._siblings = SiblingClients(parts)
+        # When the primary last responded as one, and the sibling for which it has stopped its writes.
+        self._primary_seen_ms = parts.clock.monotonic_ms()
+        self._successor_id = ""
         self._has_stopped_primary = False
         self._logged_warnings: list[str] = []
 
@@ -121,8 +136,9 @@ class RoleDriver:
             elif term.request == stored.CANCEL:
                 await self._cancel_switch()
             elif term.role == stored.STANDBY and not term.is_halted:
-                await self._follow()
+                await _run_all([self._follow(), self._follow_promoted_sibling()])
         finally:
+            self._siblings.close()
             if self._client is not None:
                 self._client.close()
 
@@ -145,11 +161,15 @@ class RoleDriver:
                 raise TermEnded from error
         return bool(records)
 
+    @property
+    def _link(self) -> StandbyLink:
+        text = self.term.link or self.term.watched_link
+        assert text is not None
+        return StandbyLink.from_text(text)
+
     def _primary(self) -> PrimaryClient:
         if self._client is None:
-            link = self.term.link or self.term.watched_link
-            assert link is not None
-            self._client = PrimaryClient(self._parts, StandbyLink.from_text(link), lambda: self._state.peer_servers)
+            self._client = PrimaryClient(self._parts, self._link, lambda: self._state.peer_servers)
         return self._client
 
     async def _command(self, operation: str, primary_id: str, **arguments: object) -> None:
@@ -199,7 +219,7 @@ class RoleDriver:
                 pause_ms = min(max(2 * pause_ms, POLL_MS), interval_ms) if failure or not follower.is_waiting else 0
                 due_ms = started_ms + (pause_ms or interval_ms)
             is_overdue = clock.monotonic_ms() - self._advanced_ms > interval_ms + PATIENCE_MS
-            if is_overdue:
+            if is_overdue or self._successor_id:
                 await self._note_problem(failure or follower.obstacle(self._parts.image, progress))
             remaining_ms = max(0, due_ms - clock.monotonic_ms())
             poll_ms = max(POLL_MS, len(progress.leaders) // PARTITIONS_PER_POLL_MS)
@@ -233,22 +253,37 @@ class RoleDriver:
             if self.term.request == stored.PLANNED and self._follower.recorded is not None and not self._has_stopped_primary:
                 await self._command(standby.STOP, self._state.peer_id, switch=self.term.switch_number)
                 self._has_stopped_primary = True
-            await self._take_snapshot(progress, seeks_later_point=is_overdue and self._state.has_point and not self.term.request)
+            await self._take_snapshot(progress, is_overdue=is_overdue)
+        except RequestRefused as error:
+            if error.code in _OF_RUNNING_PRIMARY:
+                self._primary_seen_ms = self._parts.clock.monotonic_ms()
+                await self._renew_lease()
+            self._has_failed_since_renewal = True
+            return f"a request to the primary failed: {reason_of(error)}"
         except CALL_ERRORS as error:
-            # If the primary has restarted, its services are waiting for a renewal.
             self._renewed_ms = None
             return f"a request to the primary failed: {reason_of(error)}"
-        except (CannotPlace, NotFinal, PartitionsOffline) as error:
+        except (CannotPlace, NotFinal, PartitionsOffline, PrimaryStopped) as error:
+            await self._renew_lease()
             return str(error)
+        # If the primary has restarted, its services are waiting for a renewal.
+        await self._renew_lease(is_urgent=self._has_failed_since_renewal)
         return ""
 
-    async def _take_snapshot(self, progress: Progress, *, seeks_later_point: bool) -> None:
+    async def _take_snapshot(self, progress: Progress, *, is_overdue: bool) -> None:
         follower, clock = self._follower, self._parts.clock
+        seeks_later_point = is_overdue and self._state.has_point and not self.term.request
         requested_ms, digest = clock.now_ms(), "" if follower.latest is None else follower.latest.digest
         query = {"op": standby.SNAPSHOT, "cluster_id": self._parts.cluster_id, "primary_id": self._state.peer_id, "digest": digest}
         query["since"] = "" if follower.latest is None else follower.latest.id
         response = await self._primary().query({**query, "allow_offline": seeks_later_point})
         snapshot = Snapshot.from_json(response, follower.latest)
+        self._primary_seen_ms, self._successor_id = clock.monotonic_ms(), snapshot.successor_id
+        self._lease_ms = snapshot.lease_ms
+        await self._commit(lambda image: stored.value_changes(image, stored.SIBLING, snapshot.siblings))
+        if snapshot.successor_id:
+            cause = self._siblings.errors.get(snapshot.successor_id, "that cluster has not reported that it is the primary")
+            raise PrimaryStopped(siblings.successor_problem(snapshot.successor_id, cause))
         reason = follower.halting_reason(self._parts.image, snapshot)
         if reason is not None:
             await self._commit(lambda image: halting_records(image, reason))
@@ -256,35 +291,106 @@ class RoleDriver:
             return
         lease_id = follower.lease_to_request(self._parts.image, snapshot, requested_ms)
         if lease_id is not None:
-            await self._command(standby.ATTACH, snapshot.cluster_id, lease=lease_id)
+            await self._command(standby.ATTACH, snapshot.cluster_id, lease=lease_id, servers=self._own_servers)
             await self._commit(lambda image: follower.on_lease(image, snapshot, lease_id))
             log.info("following the primary", extra={"primary": snapshot.cluster_id})
             return
         if self._has_stopped_primary and snapshot.final_switch != self.term.switch_number:
             raise NotFinal("the primary has not stopped, or has records that it cannot commit until its ISRs recover")
         candidate = Candidate(snapshot, requested_ms, progress.tokens)
+        await self._commit(partial(follower.space_records, snapshot=snapshot, is_full=is_overdue and bool(progress.full_broker_ids)))
         await self._commit(lambda image: follower.on_snapshot(image, candidate))
         while await self._commit(follower.creation_records):
             pass
         await self._commit(follower.provisional_records)
         if seeks_later_point:
             follower.on_overdue_snapshot(self._parts.image, candidate, progress)
-        if not self._has_stopped_primary:
-            await self._renew_lease(snapshot)
         if snapshot.offline:
             raise PartitionsOffline(f"no broker of the primary leads {partition_names(self._parts.image, snapshot.offline)}")
 
-    async def _renew_lease(self, snapshot: Snapshot) -> None:
+    @property
+    def _own_servers(self) -> str:
+        return siblings.own_servers(self._parts.image, self._link)
+
+    async def _renew_lease(self, *, is_urgent: bool = False) -> None:
+        """A lease needs no snapshot, so it also lasts while a partition of the primary is offline."""
         now_ms, state = self._parts.clock.monotonic_ms(), self._state
-        if self._renewed_ms is None or now_ms - self._renewed_ms >= min(snapshot.lease_ms // 4, RENEWAL_MS_MAX):
-            await self._command(standby.RENEW, state.peer_id, lease=state.lease_id, ends=self._follower.renewal(self._parts.image))
-            # The first point is reported immediately.
-            self._renewed_ms = now_ms if state.has_point else None
+        is_due = is_urgent or self._renewed_ms is None or now_ms - self._renewed_ms >= min(self._lease_ms // 4, RENEWAL_MS_MAX)
+        if not is_due or not state.lease_id or self._has_stopped_primary:
+            return
+        ends = self._follower.renewal(self._parts.image)
+        try:
+            await self._command(standby.RENEW, state.peer_id, lease=state.lease_id, ends=ends, servers=self._own_servers)
+        except CALL_ERRORS as error:
+            log.debug("the primary did not renew the lease", extra={"reason": reason_of(error)})
+            self._renewed_ms = None
+            return
+        # The first point is reported immediately.
+        self._renewed_ms = now_ms if state.has_point else None
+        self._has_failed_since_renewal = False
 
     def _log_halt(self) -> None:
         if self._state.is_halted:
             log.error("standby has stopped following its primary", extra={"reason": self._state.problem})
             raise TermEnded
+
+    # Siblings
+
+    @property
+    def _sibling_links(self) -> dict[str, StandbyLink]:
+        servers = stored.values_under(self._parts.image, stored.SIBLING)
+        return {sibling_id: self._link._replace(servers=text) for sibling_id, text in servers.items()}
+
+    @property
+    def _is_primary_gone(self) -> bool:
+        silent_ms = self._parts.clock.monotonic_ms() - self._primary_seen_ms
+        return bool(self._successor_id) or silent_ms > self._parts.configuration[STANDBY_POINT_INTERVAL_MS] + PATIENCE_MS
+
+    async def _follow_promoted_sibling(self) -> None:
+        """Follow the sibling that has taken over from the primary. While the primary still accepts writes, only warn."""
+        clock, due_ms = self._parts.clock, 0
+        while True:
+            await asyncio.sleep(RETRY_S)
+            if not self._is_primary_gone and clock.monotonic_ms() < due_ms:
+                continue
+            due_ms = clock.monotonic_ms() + int(1000 * WATCH_INTERVAL_S)
+            links, successors = self._sibling_links, {}
+            for sibling_id, fork in (await self._siblings.forks(links)).items():
+                if fork is not None and fork["has_taken_over"] and siblings.is_promoted_sibling(self._parts.image, fork):
+                    successors[sibling_id] = fork
+                await self._note_sibling(sibling_id, accepts_writes=sibling_id in successors)
+            # An operator has to choose between two promoted siblings.
+            if len(successors) == 1 and self._is_primary_gone:
+                sibling_id, fork = successors.popitem()
+                await self._try_to_follow(links[sibling_id], fork)
+
+    async def _try_to_follow(self, link: StandbyLink, fork: Json) -> None:
+        now_ms = self._parts.clock.now_ms()
+        try:
+            await self._commit(lambda image: siblings.following_records(image, self._parts.cluster_id, link, fork, now_ms))
+        except RequestRefused as error:
+            self._siblings.errors[fork["cluster_id"]] = reason_of(error)
+            return
+        log.info("another standby has taken over; following it", extra={"primary": fork["cluster_id"]})
+        raise TermEnded
+
+    async def _note_sibling(self, sibling_id: str, *, accepts_writes: bool) -> None:
+        now_ms = self._parts.clock.now_ms()
+        await self._commit(lambda image: siblings.sighting_records(image, sibling_id, now_ms, accepts_writes=accepts_writes))
+
+    async def _watch_siblings(self) -> None:
+        """Make both clusters report it whenever a sibling of this promoted cluster accepts writes too."""
+        while links := self._sibling_links:
+            for sibling_id, fork in (await self._siblings.forks(links)).items():
+                is_promoted = fork is not None and siblings.is_promoted_sibling(self._parts.image, fork)
+                await self._note_sibling(sibling_id, accepts_writes=is_promoted)
+                try:
+                    if is_promoted:
+                        await self._siblings.announce(sibling_id)
+                except CALL_ERRORS as error:
+                    log.debug("a promoted sibling has not learned of this cluster", extra={"reason": reason_of(error)})
+            await asyncio.sleep(WATCH_INTERVAL_S)
+        self._siblings.close()
 
     # Promotion
 
@@ -322,13 +428,9 @@ class RoleDriver:
             duties.append(self._stop_predecessor())
         elif self.term.watched_link is not None:
             duties.append(self._watch_predecessor())
-        # A predecessor that does not respond must not delay the other duties.
-        tasks = [asyncio.ensure_future(duty) for duty in duties]
-        try:
-            await asyncio.gather(*tasks)
-        finally:
-            for task in tasks:
-                task.cancel()
+        if self.term.link is not None or self.term.watched_link is not None:
+            duties.append(self._watch_siblings())
+        await _run_all(duties)
 
     async def _expire_leases(self) -> None:
         """End the leases of standbys that stay away."""
@@ -382,8 +484,11 @@ class RoleDriver:
             try:
                 if not is_following and await self._announce_to(predecessor_id):
                     await self._commit(lambda _: [OtherPrimary(predecessor_id, clock.now_ms(), is_successor=False).record()])
-                elif (other := stored.other_primary(self._parts.image, clock.now_ms())) is not None and not other.is_successor:
-                    await self._commit(lambda _: [stored.value_record(stored.OTHER_PRIMARY, None)])
+                elif any(
+                    other.cluster_id == predecessor_id and not other.is_successor
+                    for other in stored.other_primaries(self._parts.image, clock.now_ms())
+                ):
+                    await self._commit(lambda _: [stored.other_primary_removal(predecessor_id)])
             except CALL_ERRORS as error:
                 log.debug("the former primary did not report its role", extra={"reason": reason_of(error)})
             await asyncio.sleep(WATCH_INTERVAL_S)
@@ -401,6 +506,16 @@ class RoleDriver:
             # The controller declines if the status was out of date, or if it was promoted later. 0.6.0 returns another error.
             return not _is_declined(error)
         return True
+
+
+async def _run_all(duties: Sequence[Coroutine[None, None, None]]) -> None:
+    """Run the duties concurrently, so that a cluster that does not respond delays only one. The first exception ends all."""
+    tasks = [asyncio.ensure_future(duty) for duty in duties]
+    try:
+        await asyncio.gather(*tasks)
+    finally:
+        for task in tasks:
+            task.cancel()
 
 
 def _is_declined(error: Exception) -> bool:

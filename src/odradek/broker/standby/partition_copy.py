@@ -26,6 +26,7 @@ log = logging.getLogger("odradek.broker.standby")
 
 # What the methods that change the log can raise.
 LOG_ERRORS: Final = (OSError, StorageFailure, StoreError, CorruptRecords, UnexpectedOffset)
+DISK_FULL: Final = "the disk is full"
 
 
 @final
@@ -96,7 +97,7 @@ class PartitionCopy:
         if not records:
             return
         if not partition.admit_write(len(records)):
-            raise NoRoom("the disk is full")
+            raise NoRoom(DISK_FULL)
         gap_offset = _first_gap(records, held.log_end_offset)
         if gap_offset is not None:
             if self._is_in_point(gap_offset):

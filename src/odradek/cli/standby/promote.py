@@ -171,6 +171,8 @@ def _point_plan(status: StandbyStatus, options: argparse.Namespace) -> str:
         return "This cluster has no consistent point, and takes over with the records that it has."
     fate = "discarded" if options.discard_unsaved else "saved in files"
     loss = f"It loses what the primary has accepted since. The later records that it has copied are {fate}."
+    if status.trimmed_topics:
+        loss += f" A disk was full, so it also lacks what the primary has deleted since, as in {', '.join(status.trimmed_topics)}."
     point = f"consistent point of {time_text(status.point_ms)}, which is {age_text(status.point_age_ms)} old"
     if status.later_point_ms is None:
         return f"This cluster returns to its {point}. {loss}"

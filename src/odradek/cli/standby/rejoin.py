@@ -41,6 +41,8 @@ def run(options: argparse.Namespace) -> int:
             plan = f"Cluster {own.cluster_id} becomes a read-only standby of cluster {primary.cluster_id} at {link.servers}."
         if own.accepts_writes:
             plan += " It is a primary now, and will reject the writes of its clients."
+        if is_following and own.is_full:
+            plan += " Its disk is full, so it gives up its point, and copies the compacted topics again. It has no point until then."
         if not is_following or own.is_halted:
             plan += " The records that only this cluster has are moved from its topics to files."
         await admin.standby.follow(link.servers, link.settings, is_dry_run=True)

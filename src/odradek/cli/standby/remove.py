@@ -22,7 +22,7 @@ def run(options: argparse.Namespace) -> int:
     async def remove(admin: AdminClient) -> Report:
         status = await required_status(admin)
         predecessors = [status.peer_id] if status.watches_predecessor else []
-        known = sorted({*(status.standbys or {}), *predecessors})
+        known = sorted({*(status.standbys or {}), *predecessors, *(status.sibling_ids if status.accepts_writes else ())})
         if options.standby not in known:
             help_line = f"its standbys are {', '.join(known)}" if known else "it has none; select the primary with --context"
             raise CommandFailed(f"cluster {options.standby} is not a standby of cluster {status.cluster_id}", help_line=help_line)
@@ -30,6 +30,8 @@ def run(options: argparse.Namespace) -> int:
             f"Cluster {status.cluster_id} no longer keeps tombstones for cluster {options.standby}, or waits for it after a restart. "
             "If that standby still runs, it stops following until you rejoin it, and its promotion does not stop this cluster."
         )
+        if options.standby in status.sibling_ids:
+            plan = f"Cluster {status.cluster_id} no longer checks whether cluster {options.standby} also accepts writes."
         if options.standby in predecessors:
             plan += " It was the primary before. If it accepts writes, this cluster no longer stops it, and neither cluster reports that."
         await admin.standby.remove(options.standby, is_dry_run=True)
