@@ -5,7 +5,7 @@ from contextlib import contextmanager
 import pytest
 
 from odradek.base.identifiers import TopicPartition
-from odradek.client.blocking import Admin, Producer
+from odradek.client.blocking import Admin, Consumer, Producer
 from odradek.testing import Kafka
 from tests.connect.worker_server import WorkerServer
 from tests.support.polling import eventually, wait_until
@@ -33,8 +33,11 @@ class FileSink:
         with Admin(self._bootstrap) as admin:
             yield admin
 
+    def config(self):
+        return {"connector.class": "FileStreamSink", "topics": self.name, "file": str(self._path)} | STRINGS
+
     def configure(self, settings=None):
-        config = {"connector.class": "FileStreamSink", "topics": self.name, "file": str(self._path)} | STRINGS | (settings or {})
+        config = self.config() | (settings or {})
         assert self.worker(f"PUT /connectors/{self.name}/config", config)[0] in (200, 201)
 
     def send(self, letters):
@@ -113,6 +116,21 @@ def test_offsets_without_a_copy_get_one_at_the_first_start(sink):
     with sink.admin() as admin:
         wait_until(lambda: admin.committed_offsets([sink.group]).single()[sink.partition].leader_epoch is not None)
     sink.stop()
+    sink.delete_group()
+    sink.send("c")
+    sink.resume()
+    assert sink.written_at(3) == "c"
+
+
+def test_offsets_of_a_sink_without_tasks_get_a_copy(sink, broker):
+    """An earlier release has committed them, and has stopped the sink."""
+    sink.send("ab")
+    with sink.admin() as admin:
+        admin.commit_offsets(sink.group, {sink.partition: 2})
+    assert sink.worker("POST /connectors", {"name": sink.name, "config": sink.config(), "initial_state": "STOPPED"})[0] == 201
+    with Consumer(broker.bootstrap, {"group.id": "observer", "auto.offset.reset": "earliest"}) as offset_store:
+        offset_store.subscribe("connect-offsets")
+        wait_until(lambda: any(sink.name.encode() in record.key for record in offset_store.get_many(timeout_s=0.2)))
     sink.delete_group()
     sink.send("c")
     sink.resume()

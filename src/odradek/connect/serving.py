@@ -65,6 +65,7 @@ from odradek.connect.worker.fencing import Fencing
 from odradek.connect.worker.letters import LetterBox
 from odradek.connect.worker.membership import GroupMember, Membership, SoleMember
 from odradek.connect.worker.offsets import ConnectorOffsets
+from odradek.connect.worker.position_adoption import adopt_positions
 from odradek.connect.worker.progress import hanging_tasks, retrying_tasks, sink_positions
 from odradek.connect.worker.publishing import Publisher
 from odradek.connect.worker.recent_logs import RecentLogs
@@ -316,12 +317,14 @@ async def _assembled(
         )
         running = asyncio.create_task(worker.run(), name="worker")
         keys = asyncio.create_task(_renew_keys(connectors), name="session keys")
+        adoption = asyncio.create_task(adopt_positions(connectors, offsets), name="sink positions")
         try:
             yield _Assembly(application, connectors, running, topics)
         finally:
             keys.cancel()
+            adoption.cancel()
             running.cancel()
-            await asyncio.wait([running, keys])
+            await asyncio.wait([running, keys, adoption])
 
 
 def _url(served: Served, settings: WorkerSettings) -> str:

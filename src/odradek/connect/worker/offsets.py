@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -13,6 +14,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.base.json_value import JsonObject, JsonValue
 from odradek.changes.copy_config import COPY_ID
 from odradek.client.admin.admin import Admin
+from odradek.client.consumer.core.offsets import OffsetAndMetadata
 from odradek.client.errors import ClientError, Refused
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.core.configs import TargetState
@@ -35,6 +37,7 @@ from odradek.web.refusal import HttpRefusal
 TOPIC: Final = "kafka_topic"
 PARTITION: Final = "kafka_partition"
 OFFSET: Final = "kafka_offset"
+_ADOPT_S_MAX: Final = 10.0
 _GROUP_HAS_MEMBERS: Final = (
     ErrorCode.NON_EMPTY_GROUP, ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC, ErrorCode.REBALANCE_IN_PROGRESS,
 )  # fmt: skip
@@ -48,6 +51,8 @@ class ConnectorOffsets:
         self._connectors = connectors
         self._client = client
         self._worker = worker
+        # `adopt` must not bring back offsets that a user has changed since it read them.
+        self._changing_sinks = asyncio.Lock()
 
     async def read(self, name: str) -> JsonObject:
         """`{"offsets": [{"partition": {}, "offset": {}}]}`"""
@@ -74,9 +79,10 @@ class ConnectorOffsets:
         _reject_copy(name, config)
         if self._connectors.kind(config) == "sink":
             places = {_place(partition): None if offset is None else _offset(offset) for partition, offset in offsets}
-            await self._alter_group(name, places)
-            await self._copy_positions(name, {partition: offset for partition, offset in places.items() if offset is not None})
-            await self._forget_commits(name, [partition for partition, offset in places.items() if offset is None])
+            async with self._changing_sinks:
+                await self._alter_group(name, places)
+                await self._copy_positions(name, {partition: offset for partition, offset in places.items() if offset is not None})
+                await self._forget_commits(name, [partition for partition, offset in places.items() if offset is None])
         else:
             self._check(config, offsets)
             await self._replace(name, offsets)
@@ -119,32 +125,54 @@ class ConnectorOffsets:
         config = await self._stopped(name)
         _reject_copy(name, config)
         if self._connectors.kind(config) == "sink":
-            try:
-                async with Admin(settings=self._client.of_connector(config).admin()) as admin:
-                    (await admin.delete_groups([self._group(name)])).single()
-            except Refused as error:
-                if error.code != ErrorCode.GROUP_ID_NOT_FOUND:
-                    raise _failed(name, error) from error
-            except ClientError as error:
-                raise _failed(name, error) from error
-            await self._forget_commits(name, None)
+            async with self._changing_sinks:
+                await self._delete_group(name, config)
+                await self._forget_commits(name, None)
         else:
             await self._replace(name, [(partition, None) for partition, _ in await self._positions(name)])
         return "The offsets for this connector have been reset successfully"
+
+    async def _delete_group(self, name: str, config: Mapping[str, str]) -> None:
+        try:
+            async with Admin(settings=self._client.of_connector(config).admin()) as admin:
+                (await admin.delete_groups([self._group(name)])).single()
+        except Refused as error:
+            if error.code != ErrorCode.GROUP_ID_NOT_FOUND:
+                raise _failed(name, error) from error
+        except ClientError as error:
+            raise _failed(name, error) from error
+
+    async def adopt(self, name: str) -> None:
+        """Copy a sink's offsets unless it has copies. Raises ClientError, HttpRefusal, SettingError, StoreFailed, TimeoutError."""
+        store = self._connectors.store
+        if stored_positions(store.state.offsets.of(name)):
+            return
+        async with self._changing_sinks, asyncio.timeout(_ADOPT_S_MAX):
+            group = self._group(name)
+            async with Admin(settings=self._client.of_connector(self._connectors.config(name)).admin_of_consumer()) as admin:
+                committed = (await admin.committed_offsets([group])).single()
+                if not committed:
+                    return
+                positions = await _sink_positions(admin, group, committed)
+            await store.catch_up()
+            # A task may have written newer copies meanwhile.
+            if name in store.state.configs.connectors and not stored_positions(store.state.offsets.of(name)):
+                await self._store_positions(name, positions)
+
+    async def _store_positions(self, name: str, positions: Mapping[TopicPartition, SinkPosition]) -> None:
+        store = self._connectors.store
+        records = [store.state.offsets.record(name, position_key(partition), copy._asdict()) for partition, copy in positions.items()]
+        await store.write(Kind.OFFSET, records)
 
     async def _copy_positions(self, name: str, offsets: Mapping[TopicPartition, int]) -> None:
         """The offsets that the user has chosen must not expire while the sink stays stopped."""
         if not offsets:
             return
-        store, group = self._connectors.store, self._group(name)
+        chosen = {partition: OffsetAndMetadata(offset) for partition, offset in offsets.items()}
         try:
             async with Admin(settings=self._client.of_connector(self._connectors.config(name)).admin()) as admin:
-                topics = (await admin.describe_topics(sorted({partition.topic for partition in offsets}))).topics
-            records = []
-            for partition, offset in offsets.items():
-                position = SinkPosition(group, topics[partition.topic].topic_id.hex(), offset)
-                records.append(store.state.offsets.record(name, position_key(partition), position._asdict()))
-            await store.write(Kind.OFFSET, records)
+                positions = await _sink_positions(admin, self._group(name), chosen)
+            await self._store_positions(name, positions)
         except ClientError as error:
             raise _failed(name, error) from error
         except StoreFailed as error:
@@ -233,6 +261,18 @@ class ConnectorOffsets:
     def _group(self, name: str) -> str:
         """The consumer group of a sink's tasks, which `consumer.override.group.id` can change."""
         return self._client.of_connector(self._connectors.config(name)).consumer({"group.id": f"{GROUP_PREFIX}{name}"})["group.id"]
+
+
+async def _sink_positions(
+    admin: Admin, group: str, offsets: Mapping[TopicPartition, OffsetAndMetadata]
+) -> dict[TopicPartition, SinkPosition]:
+    """Omits the partitions of topics that have been deleted."""
+    topics = (await admin.describe_topics(sorted({partition.topic for partition in offsets}))).topics
+    return {
+        partition: SinkPosition(group, topics[partition.topic].topic_id.hex(), offset.offset, offset.metadata or "", offset.leader_epoch)
+        for partition, offset in offsets.items()
+        if partition.topic in topics
+    }
 
 
 def _reject_copy(name: str, config: Mapping[str, str]) -> None:
