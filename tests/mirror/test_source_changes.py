@@ -138,6 +138,31 @@ def test_a_gap_stops_only_its_partition_until_the_user_skips_it(clusters, caplog
     assert asyncio.run(mirror(replace(chosen, skips_deleted_records=True), "gap-lost", 3)) == ([*OLD, NEW[-1]], [])
 
 
+@pytest.mark.parametrize("expired", [[], OLD])
+def test_a_gap_stops_a_partition_that_was_empty_until_the_pause(clusters, expired):
+    prefix = f"quiet{len(expired)}"
+    name, busy_name = f"{prefix}-lost", f"{prefix}-busy"
+    chosen, partition = flow_of(clusters, f"{prefix}-.*"), TopicPartition(name, 0)
+    quiet, busy = fill(clusters[0], name, expired), fill(clusters[0], busy_name, OLD)
+    asyncio.run(delete_below(clusters[0], name, len(expired)))
+
+    async def mirror(settings, topic, count):
+        async with mirroring(settings) as run:
+            copied = await copies(clusters, topic, count)
+            return copied, list(run.metrics.blocked)
+
+    assert asyncio.run(mirror(chosen, busy_name, 2)) == (OLD, [])
+    for value in NEW:
+        quiet.send(value)
+        busy.send(value)
+    asyncio.run(delete_below(clusters[0], name, len(expired) + 2))
+
+    assert asyncio.run(mirror(chosen, busy_name, 5)) == (OLD + NEW, [partition])
+    problems = {lag.topic: " ".join(lag.problems) for lag in asyncio.run(topic_lags(chosen, 0))}
+    assert f"offsets {len(expired)} to {len(expired) + 1} were deleted" in problems[name]
+    assert asyncio.run(mirror(replace(chosen, skips_deleted_records=True), name, 1)) == (NEW[-1:], [])
+
+
 def test_a_deleted_transaction_marker_is_not_a_gap(clusters):
     chosen, partition = flow_of(clusters, "marked", refresh_interval_ms=100), TopicPartition("marked", 0)
     topic = clusters[0].create_topic("marked")

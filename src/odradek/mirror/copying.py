@@ -23,7 +23,7 @@ from types import TracebackType
 from typing import Final, NamedTuple, Self, final
 
 from odradek.base.backoff import Backoff
-from odradek.base.identifiers import EARLIEST_TIMESTAMP, TopicPartition, uuid_to_text
+from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition, uuid_to_text
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
@@ -160,6 +160,7 @@ class Copying:
         await self._audit.report_other_writers(ends, self.origins)
         self._metrics.shared = self._audit.shared(topics.partitions)
         await self._assign(topics.partitions, ids)
+        await self._note_empty_partitions()
         started = {one: positions.get(one) for one in self._read_to}
         starts = await self._log_starts(started)
         # A position is trustworthy only if the consumer was not reset to the log start.
@@ -168,12 +169,13 @@ class Copying:
                 self._read_to[one] = max(self._read_to[one], started[one] or 0)
         await self._report_gaps(starts)
         # Markers and aborted records at the end of an idle partition must not count as a gap when retention deletes them.
-        passed = {partition: offset for partition, offset in self._read_to.items() if offset > self._target.progress[partition].offset}
-        await self._target.store({partition: self._progress_at(partition, offset) for partition, offset in passed.items()})
+        progress = self._target.progress
+        passed = {partition: offset for partition, offset in self._read_to.items() if offset > progress[partition].read_to}
+        await self._target.store({partition: self._progress_past(partition, offset) for partition, offset in passed.items()})
         # Progress from MirrorMaker 2 or an earlier release gets a history even if its partition is idle.
-        progress, self._lags = self._target.progress, self.lag()
+        self._lags = self.lag()
         bare = {partition: old.offset for partition, old in progress.items() if old.history is None and partition in self._read_to}
-        await self._target.store({one: new for one, offset in bare.items() if (new := self._progress_at(one, offset)).history})
+        await self._target.store({one: new for one, offset in bare.items() if offset and (new := self._progress_at(one, offset)).history})
         # `status` reads the lag from the target once the source is lost.
         await self._target.store(
             {partition: progress[partition]._replace(lag=lag) for partition, lag in self._lags.items() if progress[partition].lag != lag}
@@ -246,6 +248,19 @@ class Copying:
         history = position.history if position.landmarks else None
         copy = self._target.progress[partition].copy
         return Progress(offset, self._topic_ids[partition.topic], history, copy, self._lags.get(partition))
+
+    def _progress_past(self, partition: TopicPartition, offset: int) -> Progress:
+        """The progress after offsets that have no record to copy."""
+        progress = self._target.progress[partition]
+        return self._progress_at(partition, offset) if progress.empty_to is None else progress._replace(empty_to=offset)
+
+    async def _note_empty_partitions(self) -> None:
+        """Store where each empty partition ends. Otherwise, the deletion of its first records during a pause would not be a gap."""
+        unread = self._consumer.assignment - self._read_to.keys()
+        ends = await self._source_offsets(unread, LATEST_TIMESTAMP)
+        empty = {partition: start for partition, start in (await self._log_starts(ends)).items() if start == ends[partition]}
+        await self._target.store({partition: self._target.progress[partition]._replace(empty_to=end) for partition, end in empty.items()})
+        self._read_to |= empty
 
     async def _screen(self, fetched: dict[TopicPartition, list[ConsumerRecord]], fetched_s: float) -> dict[TopicPartition, int]:
         """Remove the records that must not be written. Returns the next offset of each partition whose last records were skipped."""
@@ -336,6 +351,9 @@ class Copying:
             if (start := self.origins[partition].next_new(0)) > 0:
                 self._history.seek(partition, LogPosition(start))
                 self._read_to[partition] = start
+        for partition in wanted - kept - self._read_to.keys():
+            if (empty_to := progress[partition].empty_to) is not None:
+                self._read_to[partition] = empty_to
         # Progress from MirrorMaker 2 or an earlier release has no topic id. It is taken to belong to the current topic.
         await self._target.store(
             {one: old._replace(topic_id=ids[one.topic]) for one, old in resumed.items() if old.topic_id is None and ids[one.topic]}
@@ -361,11 +379,14 @@ class Copying:
                 self._consumer.seek(partition, fetched.pop(partition)[0].offset)
 
     async def _log_starts(self, partitions: Collection[TopicPartition]) -> Mapping[TopicPartition, int]:
+        return await self._source_offsets(partitions, EARLIEST_TIMESTAMP)
+
+    async def _source_offsets(self, partitions: Collection[TopicPartition], timestamp: int) -> Mapping[TopicPartition, int]:
         """Omits partitions without a leader, which must not stop the others. They are checked again when they deliver records."""
         if not partitions:
             return {}
         try:
-            return (await self._source.offsets_at(list(partitions), EARLIEST_TIMESTAMP, timeout_s=_LOOKUP_S)).done
+            return (await self._source.offsets_at(list(partitions), timestamp, timeout_s=_LOOKUP_S)).done
         except ClientError as error:
             log.info("the log start offsets of the source are not available", extra={"flow": str(self._flow), "reason": str(error)})
             return {}
@@ -389,7 +410,7 @@ class Copying:
             self._read_to[one] = start
             if self._blocks.pop(one, None) is not None:
                 self._consumer.resume([one])
-        await self._target.store({one: self._progress_at(one, start) for one, start in gaps.items()})
+        await self._target.store({one: self._progress_past(one, start) for one, start in gaps.items()})
 
     def _is_stopped(self, partition: TopicPartition) -> bool:
         """Whether the partition is blocked at a gap, where a retry cannot help."""

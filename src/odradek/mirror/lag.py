@@ -105,7 +105,8 @@ async def topic_lags(flow: Flow, now_ms: int) -> list[TopicLag]:
         for partition, end in ends.items():
             uncopied = range(max(next_offsets.get(partition, 0), starts[partition]), end)
             await _add_lag(lags[partition.topic], source, screening, partition, uncopied, now_ms)
-            if problem := _gap_problem(flow, partition, next_offsets.get(partition, 0), starts[partition], origins.get(partition)):
+            expected = (next_offsets[partition] or copies.progress[partition].empty_to) if partition in next_offsets else None
+            if problem := _gap_problem(flow, partition, expected, starts[partition], origins.get(partition)):
                 lags[partition.topic].problems.append(problem)
         for name, problems in (await _copy_problems(flow, target, copies, origins)).items():
             lags[name].problems += problems
@@ -117,9 +118,9 @@ async def topic_lags(flow: Flow, now_ms: int) -> list[TopicLag]:
     return list(lags.values())
 
 
-def _gap_problem(flow: Flow, partition: TopicPartition, next_offset: int, log_start: int, origin: Origin | None) -> str:
+def _gap_problem(flow: Flow, partition: TopicPartition, next_offset: int | None, log_start: int, origin: Origin | None) -> str:
     """Why the partition is stopped, if the source has deleted its next records."""
-    if flow.skips_deleted_records or not next_offset or partition.topic.endswith(REPARTITION_SUFFIX):
+    if flow.skips_deleted_records or next_offset is None or partition.topic.endswith(REPARTITION_SUFFIX):
         return ""
     first = next_offset if origin is None else origin.next_new(next_offset)
     if first >= log_start:

@@ -79,6 +79,7 @@ def place_value(last_copied: int, **fields: str | int | None) -> bytes:
 
 def progress_value(progress: Progress) -> bytes:
     fields: dict[str, str | int | None] = {"topic_id": progress.topic_id, "history": progress.history, "lag": progress.lag}
+    fields["empty_to"] = progress.empty_to
     if (copy := progress.copy) is not None:
         fields |= {
             "copy_id": copy.topic_id,
@@ -114,7 +115,8 @@ def read_progress(key: bytes, value: bytes | None, source: str, timestamp_ms: in
             is_adopted="adopted" in numbers,
             checked_to=numbers.get("checked_to", 0),
         )
-    return partition, Progress(last_copied + 1, texts.get("topic_id"), texts.get("history"), copy, numbers.get("lag"), timestamp_ms)
+    progress = Progress(last_copied + 1, texts.get("topic_id"), texts.get("history"), copy, numbers.get("lag"), timestamp_ms)
+    return partition, progress._replace(empty_to=numbers.get("empty_to"))
 
 
 def read_place(key: bytes, value: bytes | None, source: str) -> tuple[TopicPartition, int | None] | None:

@@ -19,10 +19,17 @@ class Progress(NamedTuple):
     # How many offsets of the source were not copied yet, and the timestamp of the stored record.
     lag: int | None = None
     stored_ms: int | None = None
+    # While nothing has been copied from a partition that was empty: the offset before which no record is missing.
+    empty_to: int | None = None
 
     @property
     def position(self) -> LogPosition:
         return LogPosition.parse(self.offset, self.history)
+
+    @property
+    def read_to(self) -> int:
+        """No record before this offset is missing."""
+        return max(self.offset, self.empty_to or 0)
 
     def applies_to(self, topic_id: str | None) -> bool:
         """False if the source topic was deleted and recreated since. A source before Kafka 2.8 has no topic ids."""
