@@ -56,6 +56,7 @@ from odradek.connect.routes.server import ServerRoutes
 from odradek.connect.routes.slots import SlotRoutes
 from odradek.connect.routes.tables import TableRoutes
 from odradek.connect.routes.usage import UsageRoutes
+from odradek.connect.store.fork_guard import is_fork, stop_copied_connectors
 from odradek.connect.store.memory_store import MemoryStore
 from odradek.connect.store.state import Kind, State, Store
 from odradek.connect.store.topic_store import TopicStore
@@ -237,7 +238,9 @@ async def _assembled(
             store = await _memory_store(settings, client, state)
             membership = SoleMember(state.configs, url)
         else:
-            store = await stack.enter_async_context(TopicStore(_topics(settings, config), client, state))
+            store = topic_store = await stack.enter_async_context(TopicStore(_topics(settings, config), client, state))
+            if await is_fork(plan.standby_status(), client):
+                await stop_copied_connectors(topic_store)
             access = await stack.enter_async_context(_group_access(settings, client, url))
             membership = GroupMember(settings, state.configs, access, store.catch_up)
         statuses = StatusWriter(store, url.partition("://")[2], partial(redacted_trace, catalog, providers))

@@ -21,13 +21,18 @@ from odradek.protocol.internal_records.metadata import ConfigRecord
 # Like the restore generation, the id is a config of a broker that cannot exist.
 _NO_BROKER: Final = -1
 _CLUSTER_ID: Final = "odradek.fork.cluster.id"
+# The forks of 0.6.0 lack this key, and an upgrade must not stop the connectors that their operators have started.
+_STOPS_CONNECTORS: Final = "odradek.fork.stops.connectors"
 
 
 def forked_image(image: MetadataImage, kept_ids: Collection[int], cluster_id: str, quorum_epoch: int, now_ms: int) -> MetadataImage:
     """The first image of the cluster `cluster_id`, which consists of the nodes `kept_ids`."""
-    id_record = ConfigRecord(resource_type=ResourceType.BROKER, resource_name=str(_NO_BROKER), name=_CLUSTER_ID, value=cluster_id)
+    marks = [
+        ConfigRecord(resource_type=ResourceType.BROKER, resource_name=str(_NO_BROKER), name=name, value=value)
+        for name, value in ((_CLUSTER_ID, cluster_id), (_STOPS_CONNECTORS, "true"))
+    ]
     image = rebuilt_image(image, kept_ids, quorum_epoch, now_ms)
-    image = with_records(image, [*_without_absent_replicas(image, kept_ids), *_without_links(image), id_record])
+    image = with_records(image, [*_without_absent_replicas(image, kept_ids), *_without_links(image), *marks])
     partitions = (partition for topic in image.topics.by_id.values() for partition in topic.partitions.values())
     needed_ids = {*kept_ids, *(node_id for partition in partitions for node_id in partition.replicas)}
     brokers = {node_id: replace(broker, listeners={}) for node_id, broker in image.cluster.brokers.items() if node_id in needed_ids}
@@ -37,6 +42,10 @@ def forked_image(image: MetadataImage, kept_ids: Collection[int], cluster_id: st
 def forked_cluster_id(image: MetadataImage) -> str | None:
     """The id that the latest fork has given this cluster, or None if it was never forked."""
     return image.configs.of_broker(_NO_BROKER).get(_CLUSTER_ID)
+
+
+def stops_copied_connectors(image: MetadataImage) -> bool:
+    return _STOPS_CONNECTORS in image.configs.of_broker(_NO_BROKER)
 
 
 def _without_links(image: MetadataImage) -> list[MetadataRecord]:

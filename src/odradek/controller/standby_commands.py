@@ -28,6 +28,7 @@ from odradek.metadata.standby_offsets import (
     lease_removal_records,
     leases_of,
     point_text_records,
+    point_texts,
 )
 from odradek.metadata.standby_secrets import report_records
 from odradek.metadata.standby_state import (
@@ -139,6 +140,9 @@ class StandbyCommands:
             return [value_record(stored.LINK, link.to_text())]
         if state.request:
             raise _rejected("A promotion of this cluster was requested. Cancel it first.")
+        if is_same_history and state.has_foreign_records:
+            copying_again = replace(state, is_rejoining=True, is_saving=True, is_restored_after_fork=True, must_clear=True)
+            return self._start_following(link, copying_again, point_texts(self.image))
         is_forked = own_history == (primary["predecessor_id"], primary["predecessor_generation"])
         is_predecessor = not is_standby and primary["predecessor_id"] == self.cluster_id and state.generation < primary_history[1]
         fork_history = (primary["predecessor_id"], primary["predecessor_generation"])

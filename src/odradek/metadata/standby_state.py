@@ -98,6 +98,8 @@ class StandbyState:
     must_clear: bool = False
     # This cluster was restored from a backup, or promoted too, after the fork, so all its logs are copied again.
     is_restored_after_fork: bool = False
+    # The standby has halted because an earlier release has run it as a primary (`standby/foreign_records.py`).
+    has_foreign_records: bool = False
     # Topics of the point that the primary has since deleted and created again. A promotion finds them empty.
     emptied_topics: tuple[str, ...] = ()
     # Topics whose records in the point a full standby has deleted, because the primary had (`standby/trimming.py`).
@@ -244,6 +246,12 @@ def is_restored_standby(image: MetadataImage) -> bool:
     """Whether the cluster is a restored backup, or a fork, of a standby. It never contacts that standby's primary."""
     state = standby_state(image)
     return state.role == STANDBY and state.restore_generation != generation_of(image)
+
+
+def is_switching(image: MetadataImage) -> bool:
+    """Whether a planned switch has stopped this primary, and its standby has not reported its promotion yet."""
+    state = standby_state(image)
+    return state.role == STOPPED and not state.peer_generation
 
 
 def write_rejection(image: MetadataImage) -> str | None:

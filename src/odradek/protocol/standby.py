@@ -135,6 +135,8 @@ class StandbyStatus:
     # Whether a full disk holds a standby's point back, and the first of the topics whose records it has deleted from that point.
     is_full: bool = False
     trimmed_topics: tuple[str, ...] = ()
+    # Whether `odradek cluster fork` has made this cluster. The forks of 0.6.0 do not report that.
+    is_fork: bool = False
 
     @property
     def accepts_writes(self) -> bool:

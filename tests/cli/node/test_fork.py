@@ -62,7 +62,7 @@ def test_fork_names_what_it_would_share_with_its_original(tmp_path):
 
     rejected = run_line(f"odradek cluster fork --data {tmp_path}/copy --yes")
     assert "use tiered storage or Iceberg tables: clicks" in rejected.err
-    assert "Connect would run the copied connectors" in rejected.out
+    assert "Connect stops the copied connectors" in rejected.out
     assert run_line(f"odradek cluster fork --data {tmp_path}/copy --own-stores --dry-run").code == 0
     assert identity.read_text() == before
     assert run_line(f"odradek cluster fork --data {tmp_path}/copy --own-stores --yes").code == 0

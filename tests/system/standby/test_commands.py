@@ -11,6 +11,7 @@ import pytest
 from confluent_kafka import Producer
 
 from odradek.cli.standby import promote
+from odradek.cli.topic import other_copies
 from odradek.client import Consumer, TopicPartition
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.services.cluster_role import is_lossless_between
@@ -177,6 +178,28 @@ def test_promotion_keeps_whole_transactions_and_rejoin_saves_the_lost_records(cl
     rejoined = json.loads(output_of("standby", "rejoin", "west", "--context", "east", "--yes", "-o", "json"))
     assert {"debits", "credits"} <= {file["topic"] for file in rejoined["saved"]}
     assert sorted(values("credits", "east")) == ["0", "1"]
+
+
+def test_deleting_a_topic_names_its_saved_files(clusters):
+    output_of("standby", "promote", "--detach", "--yes", "--context", "west")
+    assert run_line("odradek produce orders --context east", b"divergent\n").code == 0
+    output_of("standby", "rejoin", "west", "--context", "east", "--yes")
+    output_of("standby", "promote", "--yes", "--context", "east")
+    output_of("topic", "create", "other", "--context", "east")
+    (saved,) = map(json.loads, output_of("standby", "saved", "-o", "json", "--context", "east").splitlines())
+
+    assert "saved records" not in run_line("odradek topic delete other --yes --context east").err
+    assert saved["path"] in run_line("odradek topic delete orders --yes --context east").err
+
+
+def test_erasure_steps_name_a_standby_that_is_away(clusters, monkeypatch):
+    unset = "odradek topic alter orders --unset max.compaction.lag.ms --yes --context east"
+    monkeypatch.setattr(other_copies, "AWAY_MS_MIN", 3_600_000)
+    assert "has been away" not in run_line(unset).err
+
+    monkeypatch.setattr(other_copies, "AWAY_MS_MIN", 0)
+    for line in (unset, "odradek topic delete orders --yes --context east"):
+        assert f"standby {status('west')['cluster_id']} has been away" in run_line(line).err
 
 
 def test_forcing_a_stopped_primary_warns_of_two_primaries(clusters):

@@ -128,7 +128,12 @@ def test_topics_get_three_replicas_when_further_machines_join_a_standby(tmp_path
             described = json.loads(first.run("topic", "describe", "orders", "-o", "json"))
             return [len(partition["in_sync"]) for partition in described["partitions"]]
 
+        def min_isr():
+            lines = first.run("config", "describe", "topic", "orders", "--all", "-o", "json").splitlines()
+            return [row["value"] for row in map(json.loads, lines) if row["setting"] == "min.insync.replicas"]
+
         eventually(replicas, [3])
+        eventually(min_isr, ["2"])
         eventually(lambda: first.run("cluster", "status").count("broker,controller"), 3)
         first.run("standby", "status", "--wait", "--timeout", 90)
         east.process.kill()

@@ -16,6 +16,7 @@ from odradek.broker.handlers import standby_secrets
 from odradek.broker.node import Node
 from odradek.broker.requests.context import RequestContext
 from odradek.config.broker.standby_link import ENCRYPTED, SHARED_SECRET, StandbyLink
+from odradek.controller.fork import stops_copied_connectors
 from odradek.metadata import standby_state as stored
 from odradek.metadata.restore_generation import generation_of
 from odradek.metadata.standby_offsets import point_texts
@@ -69,6 +70,8 @@ async def _answer(node: Node, query: Json, context: RequestContext) -> Json:
 
 def _status(node: Node, context: RequestContext) -> Json:
     status = standby_status(node.image, node.cluster_id, node.clock.now_ms())
+    if stops_copied_connectors(node.image):
+        status = replace(status, is_fork=True)
     if node.standby is not None and node.standby.has_unheard_standby:
         status = replace(status, has_unheard_standby=True)
     if node.access is not None and not node.access.can(context, AclOperation.DESCRIBE_CONFIGS, ResourceKind.CLUSTER):

@@ -69,10 +69,13 @@ class ProduceSlowPath:
         return self._partitions.why_absent(topic.name, part.index, image)
 
     def reject_read_only(self, part: ProducedPart) -> None:
-        """Reject a write to a standby, or to a primary that has been stopped."""
-        from odradek.metadata.standby_state import write_rejection
+        """Reject a write to a standby, or to a primary that has been stopped.
 
-        part.error_code = ErrorCode.POLICY_VIOLATION
+        A planned switch can still be cancelled, so producers get a retriable error that, like the other, means that nothing was appended.
+        """
+        from odradek.metadata.standby_state import is_switching, write_rejection
+
+        part.error_code = ErrorCode.NOT_ENOUGH_REPLICAS if is_switching(self._metadata.image) else ErrorCode.POLICY_VIOLATION
         part.error_message = write_rejection(self._metadata.image)
 
     def explain(self, partition: Partition, data: bytes, part: ProducedPart) -> None:

@@ -25,6 +25,7 @@ from odradek.metadata.standby_state import is_restored_standby, standby_state, s
 from odradek.net.peer_client import Address
 from odradek.protocol.messages.metadata import MetadataRequest, MetadataResponse
 from odradek.protocol.standby import Json
+from odradek.standby.foreign_records import LATER_EPOCH
 from odradek.standby.progress import CLEARED, NOT_COMPACTED, SAVED, UNVERIFIED, ReplicaProgress
 from odradek.standby.snapshot import PartitionKey
 
@@ -234,7 +235,7 @@ class Copies:
             leader = self._leaders.get(copy.key)
             # A deposed leader lacks the later epochs, and would make this log appear to have diverged.
             if leader is None or leader[1] < copy.partition.log.leader_epochs.latest_epoch:
-                copy.error = copy.error or "it has no leader in the primary"
+                copy.error = (copy.error or "it has no leader in the primary") if leader is None else LATER_EPOCH
                 self._is_outdated = True
             else:
                 address, leader_epoch = leader

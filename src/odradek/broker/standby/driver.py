@@ -30,7 +30,7 @@ from odradek.metadata.standby_offsets import leases_of
 from odradek.metadata.standby_state import OtherPrimary, StandbyState, is_restored_standby, standby_state, standby_values
 from odradek.protocol import standby
 from odradek.protocol.standby import Json, StandbyStatus
-from odradek.standby import inherited_defaults, promotion, separate_users, siblings
+from odradek.standby import foreign_records, inherited_defaults, promotion, separate_users, siblings
 from odradek.standby.candidates import Candidate
 from odradek.standby.followed_metadata import CannotPlace, OwnCluster
 from odradek.standby.follower import Follower, halting_records, problem_records
@@ -289,6 +289,8 @@ class RoleDriver:
             await self._commit(lambda image: halting_records(image, reason))
             self._log_halt()
             return
+        if await self._commit(lambda image: foreign_records.halting_records(image, snapshot, progress)):
+            self._log_halt()
         lease_id = follower.lease_to_request(self._parts.image, snapshot, requested_ms)
         if lease_id is not None:
             await self._command(standby.ATTACH, snapshot.cluster_id, lease=lease_id, servers=self._own_servers)

@@ -101,7 +101,8 @@ def _accepted_secrets(node: Settings) -> list[ClusterSecret]:
 
 def _is_of_secret(link: StandbyLink, secret: ClusterSecret) -> bool:
     """Whether the link has a password and the CA of this secret. An operator can give two separate clusters the same password."""
-    if _plain_credentials(link) not in secret.password_by_user.items():
+    credentials = _plain_credentials(link)
+    if credentials is None or credentials not in secret.password_by_user.items():
         return False
     trusted = trust_store(link.node_settings(), LISTENER)
     return trusted is not None and secret.certificate in certificates_in(trusted.certificates)

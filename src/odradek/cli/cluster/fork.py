@@ -142,7 +142,7 @@ def _was_secured(copy: Survivor) -> bool:
 def _check_outside_systems(image: MetadataImage, *, has_own_stores: bool) -> None:
     """The copy has the original's settings, so it would act on the same systems."""
     if CONNECTORS_TOPIC in image.topics.by_name:
-        print("warning: Connect would run the copied connectors against the same databases and targets; start the copy without it")
+        print("note: Connect stops the copied connectors; change their databases and targets before you resume them")
     topics = [name for name in sorted(image.topics.by_name) if _has_outside_store(image, name)]
     if topics and not has_own_stores:
         raise CommandFailed(

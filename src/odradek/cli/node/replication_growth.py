@@ -3,7 +3,7 @@
 New topics get it through `odradek.automatic.replication.settings`. This module changes what already exists: the replicas of the internal
 topics, and the minimum ISR that is stored in the metadata. A value that the user set replaces the default, and none is lowered.
 
-A standby starts to copy with its first node, so all its topics are expanded. Its minimum ISR is that of its primary.
+A standby starts to copy with its first node, so all its topics are expanded. Its default minimum ISR is its own, and is raised too.
 """
 
 from __future__ import annotations
@@ -104,12 +104,14 @@ async def _raise(admin: AdminClient, settings: Settings) -> None:
     await _await_brokers(admin)
     targets = await _targets(admin, settings)
     described = (await admin.describe_topics(None)).topics
+    min_isr = {Resource(ResourceType.BROKER, CLUSTER_DEFAULT): targets[MIN_ISR_NAME]}
     if await _is_standby(admin):
         for name, topic in described.items():
             factor_name, _ = _EXPANDED_TOPICS.get(name, ("default.replication.factor", None))
             await _replicate(admin, topic, targets[factor_name])
+        # The settings of its topics are the primary's.
+        await _raise_min_isr(admin, min_isr)
         return
-    min_isr = {Resource(ResourceType.BROKER, CLUSTER_DEFAULT): targets[MIN_ISR_NAME]}
     for name, (factor_name, min_isr_name) in _EXPANDED_TOPICS.items():
         if name in described:
             await _replicate(admin, described[name], targets[factor_name])

@@ -20,6 +20,7 @@ from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.topic.arguments import add_topic_arguments, described_topics, nothing_asked, refused, results, unset_names
 from odradek.cli.topic.create import count
 from odradek.cli.topic.grow import repartitioning_warnings
+from odradek.cli.topic.other_copies import copy_notes
 from odradek.cli.topic.protection import add_force_argument, check_alteration
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.replica_mover import start_moves
@@ -98,6 +99,9 @@ def run(options: argparse.Namespace) -> int:
         if options.replication_factor is not None:
             with as_command_failure():
                 notes = await _change_replicas(admin, topics, grown, options, outcome)
+        if "max.compaction.lag.ms" in settings:
+            # An erasure sets and unsets this. A standby that misses both changes does not compact.
+            notes += await copy_notes(admin, names)
         report = results(options.output, outcome.rows, outcome.failures)
         report.notes += notes
         if outcome.rows:

@@ -7,6 +7,7 @@ import argparse
 from odradek.base.error_codes import ErrorCode
 from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, is_wanted, not_wanted
 from odradek.cli.topic.arguments import add_topic_arguments, refused, results
+from odradek.cli.topic.other_copies import copy_notes
 from odradek.cli.topic.protection import add_force_argument, check_removal
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.errors import ClientError, Refused
@@ -40,7 +41,9 @@ def run(options: argparse.Namespace) -> int:
             errors = {name: error for name, error in errors.items() if not _is_missing(error)}
         done = "would be deleted" if options.dry_run else "deleted"
         rows = [{"topic": name, "partitions": len(topics[name].partitions), "result": done} for name in existing if name not in errors]
-        return results(options.output, rows, [refused(name, "cannot be deleted", error) for name, error in errors.items()])
+        report = results(options.output, rows, [refused(name, "cannot be deleted", error) for name, error in errors.items()])
+        report.notes += await copy_notes(admin, [name for name in existing if name not in errors])
+        return report
 
     return change(options, effect)
 

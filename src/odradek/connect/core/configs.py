@@ -24,6 +24,8 @@ FENCING_PREFIX: Final = "tasks-fencing-"
 RESTART_PREFIX: Final = "restart-connector-"
 LOGGER_PREFIX: Final = "logger-cluster-"
 SESSION_KEY: Final = "session-key"
+# Names the forked cluster whose copied connectors were stopped. Other workers ignore it.
+FORK_KEY: Final = "odradek-fork"
 # Beside the properties of a connector that has today's defaults; see `former_defaults`. Other workers ignore it.
 DEFAULTS_FIELD: Final = "odradek.defaults"
 DEFAULTS_REVISION: Final = 1
@@ -131,6 +133,10 @@ def level_record(request: LevelRequest) -> Written:
     return f"{LOGGER_PREFIX}{request.logger}".encode(), compact_json({"level": request.level})
 
 
+def fork_record(cluster_id: str) -> Written:
+    return FORK_KEY.encode(), compact_json({"cluster.id": cluster_id})
+
+
 def session_key_record(key: SessionKey) -> Written:
     from base64 import b64encode
 
@@ -158,6 +164,7 @@ class Configs:
     to_fence: set[str] = field(default_factory=set)
     inconsistent: set[str] = field(default_factory=set)
     session_key: SessionKey | None = None
+    fork_id: str = ""
     # The offset of the next record. A worker with a higher offset has a newer view.
     next_offset: int = 0
     _waiting: dict[str, dict[TaskId, Config]] = field(default_factory=dict)
@@ -209,6 +216,8 @@ class Configs:
             return RestartRequest(name.removeprefix(RESTART_PREFIX), includes, only_failed)
         elif name == SESSION_KEY and fields is not None:
             self.session_key = _session_key(fields)
+        elif name == FORK_KEY and fields is not None:
+            self.fork_id = str(fields.get("cluster.id"))
         elif name.startswith(LOGGER_PREFIX) and fields is not None:
             return LevelRequest(name.removeprefix(LOGGER_PREFIX), str(fields.get("level")))
         return None

@@ -40,7 +40,7 @@ async def other_clusters(admin: AdminClient, broker_ids: Collection[int], secret
     if not outcomes.done:
         for error in outcomes.refused.values():
             # An earlier release rejects the query.
-            if not isinstance(error, BrokerError) or error.code is not ErrorCode.INVALID_CONFIG:
+            if not isinstance(error, BrokerError) or error.code != ErrorCode.INVALID_CONFIG:
                 raise error
         return OtherClusters({}, [], [], "", has_outdated_link=False)
     result = outcomes.done[min(outcomes.done)]
