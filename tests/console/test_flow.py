@@ -11,7 +11,6 @@ import pytest
 
 from odradek.base.prometheus import at_hand, exposition
 from odradek.client import TopicPartition
-from odradek.console.cluster.sample import GroupSample
 from odradek.console.cluster.services import Service
 from odradek.console.flow.graph import NODES_MAX, Graph
 from odradek.console.flow.layout import draw
@@ -19,6 +18,7 @@ from odradek.console.flow.model import DLQ, Drop, Kind, Step
 from odradek.console.flow.services import application_steps, connector_steps, mirror_steps, query_steps
 from odradek.console.flow.steps import combined_steps
 from odradek.console.flow.watcher import RECENT_DROPS_S, Watcher
+from odradek.health.sample import GroupSample
 from odradek.mirror.metrics import FlowMetrics, families
 
 

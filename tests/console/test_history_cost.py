@@ -5,8 +5,8 @@ import tracemalloc
 from types import SimpleNamespace
 
 from odradek.console.cluster import monitor
-from odradek.console.cluster.history import POINTS_MAX, History
-from odradek.console.cluster.sample import GroupSample, Sample
+from odradek.health.history import POINTS_MAX, History
+from odradek.health.sample import GroupSample, Sample
 
 
 def sample(time_ms, lags):

@@ -10,7 +10,7 @@ from odradek.client import Admin as AsyncAdmin
 from odradek.client import TopicPartition
 from odradek.client.admin.core.share_group_calls import FetchShareStarts
 from odradek.client.blocking import Admin
-from odradek.console.cluster.sample import _groups
+from odradek.health.sample import _groups
 from odradek.testing import Kafka
 from tests.console.harness import console
 from tests.support.shell_line import run_line

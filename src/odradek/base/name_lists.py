@@ -10,3 +10,7 @@ def abbreviated(names: Sequence[str], shown_max: int) -> str:
     shown = ", ".join(names[:shown_max])
     hidden_count = len(names) - shown_max
     return f"{shown} and {hidden_count} more" if hidden_count > 0 else shown
+
+
+def counted(count: int, noun: str, plural: str | None = None) -> str:
+    return f"{count:,} {noun if count == 1 else plural or noun + 's'}"

@@ -23,6 +23,7 @@ GROUPS: Final = {
         "follow": ("follow", "COMMAND"),
         "generate": ("records", "GENERATE"),
         "context": ("context", "COMMAND"),
+        "status": ("status", "COMMAND"),
         "doctor": ("doctor", "COMMAND"),
     },
     "pipelines": {

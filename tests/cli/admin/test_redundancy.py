@@ -2,7 +2,7 @@
 
 import pytest
 
-from odradek.cli.cluster.redundancy import DEFAULT, behind_gateways, machine_warnings, warnings_for
+from odradek.client.admin.redundancy import DEFAULT, behind_gateways, machine_warnings, warnings_for
 from odradek.client.connection.core.cluster import Cluster, PartitionDescription, TopicDescription
 
 

@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Final
 from odradek.base.identifiers import TopicPartition
 from odradek.base.quick_dataclass import dataclass
 from odradek.base.units import duration_text
-from odradek.cli.cluster.redundancy import redundancy_warnings
 from odradek.cli.common.chosen_cluster import add_client_config_argument
 from odradek.cli.common.cluster_command import Report, add_cluster_arguments, add_watch_argument, glance
 from odradek.cli.output.table import JSON, flowing_lines, table_lines, terminal_width
@@ -22,6 +21,7 @@ from odradek.cli.problems import CommandFailed
 from odradek.client.admin.cluster_view import ClusterView
 from odradek.client.admin.consistent_view import agreeing_view
 from odradek.client.admin.core.cluster_calls import BrokerListing, ClusterListing, QuorumDescription
+from odradek.client.admin.redundancy import redundancy_warnings
 from odradek.client.connection.core.cluster import NO_LEADER, Cluster, PartitionDescription
 from odradek.client.errors import UnsupportedByBroker
 from odradek.protocol.node_problems import SILENT_QUORUM, Problem

@@ -36,7 +36,7 @@ CLIENT_ID: Final = "odradek-cli"
 # An AdminClient or a read-only ClusterView.
 Asked = TypeVar("Asked")
 # Clears the terminal and moves the cursor to the top left.
-_CLEAR: Final = "\x1b[2J\x1b[H"
+CLEAR_SCREEN: Final = "\x1b[2J\x1b[H"
 
 
 def add_cluster_arguments(parser: argparse.ArgumentParser, *, outputs: Sequence[str] = OUTPUTS) -> None:
@@ -117,7 +117,7 @@ def _showing(options: argparse.Namespace, report: Callable[[Asked], Awaitable[Re
             return shown.show()
         while True:
             if sys.stdout.isatty():
-                sys.stdout.write(_CLEAR)
+                sys.stdout.write(CLEAR_SCREEN)
             shown.show()
             await sleep(options.watch / 1_000)
             try:

@@ -18,7 +18,10 @@ from odradek.client.admin.standby import optional_status
 from odradek.client.connection.core.cluster import NO_LEADER, Cluster
 from odradek.client.errors import ClientError, Refused
 from odradek.config.resource_type import ResourceType
+from odradek.health.standby import has_standby_role, standby_problems, standby_summary
+from odradek.health.verdict import Level
 from odradek.protocol.node_problems import SILENT_QUORUM
+from odradek.protocol.standby import StandbyStatus
 from odradek.security.escalation import RISK, escalated_principals, remedy
 from odradek.security.sentences import who
 
@@ -64,8 +67,9 @@ async def check_cluster(admin: AdminClient, listing: ClusterListing) -> AsyncIte
     for finding in missing.values():
         yield finding
     status = await optional_status(Questions(admin.requester, PROMPT_S_MAX), min(cluster.brokers)) if cluster.brokers else None
-    for warning in () if status is None else status.warnings:
-        yield Finding(warning, "`odradek standby status` shows this cluster's role", is_warning=True)
+    if status is not None:
+        for finding in standby_findings(status, time.time_ns() // 1_000_000):
+            yield finding
     if status is not None and not status.accepts_writes:
         what = f"this cluster's role is {status.role}, so it rejects writes and has no group coordinators"
         yield Finding(what, "connect applications to the primary; `odradek standby status` has the details", is_warning=True)
@@ -75,6 +79,17 @@ async def check_cluster(admin: AdminClient, listing: ClusterListing) -> AsyncIte
         yield finding
     async for finding in _check_clock(admin):
         yield finding
+
+
+def standby_findings(status: StandbyStatus, now_ms: int) -> list[Finding]:
+    """What `odradek status` says about the standby, on either cluster."""
+    findings = []
+    for problem in standby_problems(status, now_ms):
+        what = f"{problem.title[0].lower()}{problem.title[1:]}" + (f". {problem.detail}" if problem.detail else "")
+        findings.append(Finding(what, f"run `odradek {' '.join(problem.command)}`", is_warning=problem.level is not Level.FAILING))
+    if not findings and has_standby_role(status):
+        findings.append(Finding(standby_summary(status, now_ms)))
+    return findings
 
 
 async def check_degraded_cluster(admin: AdminClient) -> AsyncIterator[Finding]:

@@ -20,9 +20,13 @@ from odradek.console.cluster.counters import Counters
 from odradek.console.cluster.job import Job
 from odradek.console.cluster.monitor import Monitor
 from odradek.console.cluster.services import Service
+from odradek.console.cluster.status import service_locators
 from odradek.console.dead_letters.finder import QueueFinder
 from odradek.console.flow.watcher import Watcher
 from odradek.console.settings import ClusterSettings
+from odradek.health.platform import Platform
+from odradek.health.sample import Sample
+from odradek.health.verdict import Verdict
 from odradek.net.client_tls import certificates_context
 from odradek.net.renewing_tls import trusting_context
 from odradek.security.client_identity import ANONYMOUS
@@ -95,6 +99,7 @@ class Access:
         async with admin as self.admin:
             self.patient_admin = AdminClient(self.admin.requester, CHANGE_TIMEOUT_S)
             self.monitor = Monitor(self.admin, is_always_sampled=is_always_sampled)
+            self._platform = Platform(self.admin, self.monitor.history)
             opened.set()
             async with self.monitor:
                 await self.closed.wait()
@@ -112,6 +117,11 @@ class Access:
         limits = {"max.block.ms": 5_000, "request.timeout.ms": 10_000, "delivery.timeout.ms": 20_000, "max.request.size": record_bytes_max}
         codec = {} if compression is None else {"compression.type": compression}
         return Producer(self.cluster.bootstrap, {"client.id": CLIENT_ID, **limits, **codec}, connector=self._connect)
+
+    async def verdict(self, sample: Sample) -> Verdict:
+        """What `odradek status` would show this user."""
+        authorization = None if self.login is None else self.login.credentials.authorization
+        return await self._platform.check(service_locators(self.cluster, self._services_tls, authorization), sample=sample)
 
     def service(self, title: str, url: str) -> Service:
         if self._http is None:

@@ -14,8 +14,8 @@ from typing import Final, Self, final
 
 from odradek.client import AdminClient, ClientError
 from odradek.client.connection.core.address import Address
-from odradek.console.cluster.history import History
-from odradek.console.cluster.sample import Sample, relisted, take_sample
+from odradek.health.history import History
+from odradek.health.sample import Sample, relisted, take_sample
 from odradek.protocol.standby import StandbyStatus
 
 log = logging.getLogger("odradek.console")

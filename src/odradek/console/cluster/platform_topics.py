@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from odradek.client.display.platform_topics import is_platform_topic
-from odradek.console.cluster.sample import Sample
+from odradek.health.sample import Sample
 
 
 def platform_topics(sample: Sample) -> set[str]:

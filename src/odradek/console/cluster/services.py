@@ -76,18 +76,6 @@ class Service:
         async with self.open("GET", "metrics") as response:
             return list(_metrics((await self._read(response)).decode(errors="replace")))
 
-    async def readiness_problems(self) -> list[str]:
-        """The reasons why the service is not ready. A mirror returns them as lines of text, and the others as JSON."""
-        async with self.open("GET", "readyz", accepted=(503,)) as response:
-            text = (await self._read(response)).decode(errors="replace")
-        if response.is_success:
-            return []
-        try:
-            reasons = [str(one) for one in json.loads(text).get("problems", ())]
-        except (ValueError, AttributeError, TypeError):
-            reasons = text.splitlines()
-        return [one[:500] for one in reasons] or ["its log has the reason"]
-
     @asynccontextmanager
     async def open(
         self,

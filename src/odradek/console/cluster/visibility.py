@@ -12,8 +12,8 @@ from odradek.base.error_codes import ErrorCode
 from odradek.client import AclOperation
 from odradek.client.connection.requester import Deadline
 from odradek.console.cluster.access import READ_TIMEOUT_S, Access
-from odradek.console.cluster.sample import Sample, optional
 from odradek.console.cluster.services import Metric
+from odradek.health.sample import Sample, optional
 from odradek.web.cluster_permissions import allows_on_cluster
 
 

@@ -7,13 +7,13 @@ from functools import partial
 from typing import NamedTuple
 
 from odradek.console.cluster.access import Access
-from odradek.console.cluster.sample import Sample
 from odradek.console.cluster.visibility import limited_view
 from odradek.console.errors import Failure
 from odradek.console.flow.model import Kind, Step
 from odradek.console.flow.services import application_steps, connector_steps, mirror_steps, query_steps
 from odradek.console.flow.steps import combined_steps, with_dead_letters
 from odradek.console.flow.watcher import Reader, Watcher
+from odradek.health.sample import Sample
 
 
 class Flow(NamedTuple):

@@ -18,6 +18,8 @@ from odradek.console.cluster.visibility import Visibility
 from odradek.console.errors import Failure
 from odradek.console.flow.model import DLQ, EXPRESSION_ERROR, LATE_RECORDS, PROCESSING_LOG, Drop, Kind, Step
 from odradek.console.view.formats import counted
+from odradek.health.connectors import connector_condition
+from odradek.health.verdict import Level
 
 CONCURRENT_REQUESTS_MAX: Final = 8
 ERROR_CHARACTERS_MAX: Final = 300
@@ -45,18 +47,10 @@ async def connector_steps(worker: Service, *, may_monitor: bool = True) -> list[
 
 def _connector(name: str, status: Mapping[str, Any], config: Mapping[str, str]) -> Step:
     """Traces can have secrets, so they are left to the connector's page."""
-    state, tasks = status["connector"]["state"], status["tasks"]
-    states, of_all = Counter(task["state"] for task in tasks), f"of {counted(len(tasks), 'task')}"
-    step = Step(kind=Kind.SOURCE, name=name, state=state)
-    if state == "FAILED" or states["FAILED"]:
-        what = f"{states['FAILED']} {of_all}" if states["FAILED"] else "The connector"
-        step = replace(step, state="FAILED", failure=f"{what} failed. The connector's page has the error.")
-    elif stalled := sum("makes no progress" in task.get("trace", "") for task in tasks):
-        step = replace(step, state="RETRYING", warning=f"{stalled} {of_all} cannot make progress. The connector's page has the error.")
-    elif warned := sum(bool(task.get("trace")) for task in tasks):
-        step = replace(step, warning=f"{warned} {of_all} reported a warning. The connector's page has it.")
-    elif state == "UNASSIGNED" or states["UNASSIGNED"]:
-        step = replace(step, state="UNASSIGNED", warning="The connector or one of its tasks has no worker.")
+    condition = connector_condition(status)
+    step = Step(kind=Kind.SOURCE, name=name, state=condition.state)
+    reason = f"{condition.reason} The connector's page has the error." if condition.has_trace else condition.reason
+    step = replace(step, failure=reason) if condition.level is Level.FAILING else replace(step, warning=reason)
     if status.get("type") == "source" or not (config.get("topics") or config.get("topics.regex")):
         return step
     dlq = (config.get("errors.deadletterqueue.topic.name") or "").strip()

@@ -17,8 +17,6 @@ from odradek.client.dead_letters.core.retry_route import GroupTopics, RetryRoute
 from odradek.client.dead_letters.resending import Resender, reject_followed_tables
 from odradek.client.dead_letters.resolution import read_queue, state_group, store_queue
 from odradek.client.dead_letters.retention import read_expiry
-from odradek.console.cluster.group_names import group_label
-from odradek.console.cluster.sample import Sample
 from odradek.console.dead_letters.backlog import LETTER_BYTES_MAX, Backlog, read_backlog
 from odradek.console.dead_letters.counter import COUNT_WAIT_S
 from odradek.console.errors import Failure
@@ -27,6 +25,8 @@ from odradek.console.pages.topics import described_topic
 from odradek.console.records.values import Decoder, Row
 from odradek.console.redaction import redacted_value
 from odradek.console.view.formats import counted
+from odradek.health.group_names import group_label
+from odradek.health.sample import Sample
 
 routes: Final = Routes()
 

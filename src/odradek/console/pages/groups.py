@@ -17,13 +17,13 @@ from odradek.client.admin.core.group_description import SHARE, GroupDescription
 from odradek.client.admin.core.group_lag import total_lag
 from odradek.client.admin.core.offset_plan import ResetTarget, ShiftBy, ToEarliest, ToLatest, ToOffset, ToTimestamp
 from odradek.console.cluster.rebalances import partitions_text, rebalance_waits
-from odradek.console.cluster.sample import GroupSample
 from odradek.console.cluster.usage import protected_failure, usage_of
 from odradek.console.errors import Failure, failure_of
 from odradek.console.http.fields import INT64_MAX, Fields
 from odradek.console.http.page import Change, Page, Routes, option
 from odradek.console.view.charts import line_chart
 from odradek.console.view.formats import counted, iso_time
+from odradek.health.sample import GroupSample
 from odradek.security.acl import ResourceKind
 
 routes: Final = Routes()

@@ -10,20 +10,23 @@ from typing import Final
 from starlette.responses import Response
 
 from odradek.client.admin.core.config_calls import Resource
+from odradek.config.client.context_settings import BOOTSTRAP_DEFAULT
 from odradek.config.redaction import HIDDEN, redacted_text
 from odradek.config.resource_type import ConfigSource, ResourceType
 from odradek.console.cluster.platform_topics import platform_topics
-from odradek.console.cluster.problems import down_broker_ids, find_problems
-from odradek.console.cluster.readiness import Unready, unready_services
-from odradek.console.cluster.sample import Sample
 from odradek.console.errors import Failure
+from odradek.console.flow.model import Kind
 from odradek.console.flow.reading import Flow, read_flow
-from odradek.console.http.page import Page, Routes
+from odradek.console.http.page import Page, Routes, command_line
 from odradek.console.view.charts import line_chart
+from odradek.health.nodes import down_broker_ids
+from odradek.health.sample import Sample
+from odradek.health.verdict import Problem
 
 routes: Final = Routes()
 
 BUSIEST_MAX: Final = 5
+PROBLEMS_SHOWN_MAX: Final = 8
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -42,18 +45,23 @@ async def overview(page: Page) -> Response:
     sample, history = await page.access.monitor.recent(), page.access.monitor.history
     topics = sample.cluster.topics
     # The services of a read-only cluster are passive, which is not a problem.
-    flow, unready = Flow([], []), list[Unready]()
-    if not sample.is_read_only:
-        flow, unready = await asyncio.gather(read_flow(page.access, sample), unready_services(page.access, sample.cluster.brokers))
+    reading = asyncio.sleep(0, Flow([], [])) if sample.is_read_only else read_flow(page.access, sample)
+    flow, verdict = await asyncio.gather(reading, page.access.verdict(sample))
+    problems = verdict.problems
+    reported = {problem.subject for problem in problems}
     rates, sizes = history.rate_by_topic, sample.size_by_topic
     names = topics.keys() - platform_topics(sample)
     return page.render(
         "overview.html",
         sample=sample,
-        problems=find_problems(sample, history),
+        verdict=verdict,
+        problems=[(problem, _command(page, problem)) for problem in problems[:PROBLEMS_SHOWN_MAX]],
+        omitted_count=max(0, len(problems) - PROBLEMS_SHOWN_MAX),
+        step_by_name={step.name: step for step in flow.steps if step.kind in (Kind.SOURCE, Kind.SINK, Kind.SQL)},
+        # The verdict has the services that do not respond.
+        flow_failures=[failure for failure in flow.failures if not any(failure.title == problem.title for problem in problems)],
         flow=flow,
-        unready=unready,
-        troubled=[one for one in flow.steps if one.failure or one.warning or one.has_recent_drops],
+        troubled=[one for one in flow.steps if one.has_recent_drops or ((one.failure or one.warning) and one.name not in reported)],
         brokers=broker_rows(sample),
         topic_count=len(names),
         user_partition_count=sum(len(topics[name].partitions) for name in names),
@@ -66,12 +74,20 @@ async def overview(page: Page) -> Response:
     )
 
 
+def _command(page: Page, problem: Problem) -> str:
+    cluster = page.cluster
+    if cluster.context is not None:
+        return command_line(*problem.words(cluster.context, None))
+    is_default = cluster.bootstrap == BOOTSTRAP_DEFAULT and not problem.service_option
+    return command_line(*problem.words(None, None if is_default else cluster.bootstrap))
+
+
 def broker_rows(sample: Sample) -> list[BrokerRow]:
     partitions = [found for topic in sample.cluster.topics.values() for found in topic.partitions.values()]
     leaders = Counter(found.leader_id for found in partitions)
     replicas = Counter(one for found in partitions for one in found.replica_ids)
     listed = sample.listing.brokers if sample.listing else {}
-    down = down_broker_ids(sample)
+    down = {*down_broker_ids(sample.listing, sample.cluster), *sample.silent_ids}
     rows = []
     for node_id in sorted({*sample.cluster.brokers, *down}):
         broker = listed.get(node_id) or sample.cluster.brokers.get(node_id)

@@ -19,12 +19,12 @@ from odradek.client.tracing.calls import TopicBrokers
 from odradek.config.topic.settings import KEY_SCHEMA_VALIDATION, VALUE_SCHEMA_VALIDATION
 from odradek.config.topic.table import TOPIC_SETTINGS
 from odradek.console.cluster.platform_topics import platform_topics
-from odradek.console.cluster.sample import optional
 from odradek.console.cluster.usage import protected_failure, usage_of
 from odradek.console.errors import Failure
 from odradek.console.http.page import Change, Page, Routes, option
 from odradek.console.view.charts import line_chart
 from odradek.console.view.formats import counted
+from odradek.health.sample import optional
 from odradek.protocol.tracing import REJECTIONS_RESOURCE
 from odradek.web.service_topics import alteration_problem
 

@@ -6,6 +6,7 @@ import re
 from datetime import UTC, datetime
 from typing import Final
 
+from odradek.base.name_lists import counted as counted
 from odradek.client.display.shown_data import compact_json
 
 MISSING: Final = "–"
@@ -61,10 +62,6 @@ def timestamp(time_ms: int | None) -> str:
 def iso_time(time_ms: int) -> str:
     """The time as the command line accepts it."""
     return timestamp(time_ms).replace(" ", "T").removesuffix(".000") + "Z"
-
-
-def counted(count: int, noun: str, plural: str | None = None) -> str:
-    return f"{count:,} {noun if count == 1 else plural or noun + 's'}"
 
 
 def visible(text: str) -> str:

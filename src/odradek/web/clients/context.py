@@ -74,6 +74,13 @@ class ServiceContext:
     def tls(self, service: str, url: str) -> ssl.SSLContext | None:
         return None if (certificates := self.certificates(service, url)) is None else certificates_context(certificates)
 
+    def generated_tls(self) -> ssl.SSLContext | None:
+        """A context that trusts the CA of `odradek up --secure`, or None if the cluster has another."""
+        if not self._certificates:
+            return None
+        tls = certificates_context(self._certificates)
+        return tls if any(_GENERATED_CA in str(one["subject"]) for one in tls.get_ca_certs()) else None
+
     def registry_settings(self, urls: str, given: Mapping[str, str]) -> dict[str, str]:
         """Add the login and the CAs to a registry client's settings, unless they have their own."""
         settings = dict(given)
@@ -125,9 +132,7 @@ class ServiceContext:
             return None
         addresses = parse_addresses(self._saved[BOOTSTRAP_SERVERS])
         default_ports = (DEFAULT_PORTS[BOOTSTRAP_SERVERS], _INTERNAL_BROKER_PORT)
-        if addresses[0].port not in default_ports or not self._certificates:
-            return None
-        if not any(_GENERATED_CA in str(one["subject"]) for one in certificates_context(self._certificates).get_ca_certs()):
+        if addresses[0].port not in default_ports or self.generated_tls() is None:
             return None
         hosts = dict.fromkeys(address.host for address in addresses if address.port in default_ports)
         return ",".join(_url_on(host, DEFAULT_PORTS[service]) for host in hosts)

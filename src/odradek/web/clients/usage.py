@@ -94,16 +94,9 @@ def usage_document(context: Mapping[str, str], service: str, urls: str) -> Any:
     services, setting = ServiceContext(context), SETTING_BY_SERVICE[service]
     url = choose_server(urls, services.tls(setting, urls))
     address = urlsplit(url)
-    if address.username:
-        login: tuple[str, str] | None = unquote(address.username), unquote(address.password or "")
-    elif token := os.environ.get(f"ODRADEK_{service.upper()}_TOKEN", "").strip():
-        login = "", token
-    else:
-        login = services.login(setting, url)
     headers = {"Accept": "application/json"}
-    if login is not None:
-        user, secret = login
-        headers["Authorization"] = basic_authorization(user, secret) if user else f"Bearer {secret}"
+    if (authorization := authorization_for(services, service, url)) is not None:
+        headers["Authorization"] = authorization
 
     tls = services.tls(setting, url)
     client = HttpClient(address.hostname or "", address.port, is_tls=address.scheme == "https", timeout_s=TIMEOUT_S, tls=tls)
@@ -114,3 +107,16 @@ def usage_document(context: Mapping[str, str], service: str, urls: str) -> Any:
     if status != HTTPStatus.OK:
         raise HTTPException(f"HTTP status {status}")
     return json.loads(body)
+
+
+def authorization_for(services: ServiceContext, service: str, url: str) -> str | None:
+    """The Authorization header for one URL: from its own credentials, the service's token variable, or the context."""
+    address = urlsplit(url)
+    if address.username:
+        return basic_authorization(unquote(address.username), unquote(address.password or ""))
+    if token := os.environ.get(f"ODRADEK_{service.upper()}_TOKEN", "").strip():
+        return f"Bearer {token}"
+    if (login := services.login(SETTING_BY_SERVICE[service], url)) is None:
+        return None
+    user, secret = login
+    return basic_authorization(user, secret) if user else f"Bearer {secret}"

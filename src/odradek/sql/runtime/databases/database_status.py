@@ -101,6 +101,7 @@ class DatabaseStatus:
             "snapshotPercent": snapshot_percent(tables),
             "snapshotSecondsLeft": snapshot_seconds_left(tables) if state == "SNAPSHOTTING" else None,
             "stalenessSeconds": staleness,
+            "stalenessLimitSeconds": limit_s,
             "retainedWalBytes": slot.get("wal_bytes"),
             "problem": problem,
             "warnings": [{"message": f"{database.name}: {warning}"} for warning in warnings],

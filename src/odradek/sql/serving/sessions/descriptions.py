@@ -382,6 +382,7 @@ class Descriptions:
             "lag": lag if sees_inputs else None,
             "backfillPercent": percent,
             "stalenessSeconds": view_staleness_s(progress),
+            "stalenessLimitSeconds": None if database is None else database.staleness_limit_ms / 1_000,
             "delaySeconds": None if runner is None else progress.delay.seconds,
             "cpuSeconds": None if usage is None else round(usage.cpu_s, 2),
             "stateBytes": None if usage is None else usage.state_bytes,

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Final, final
 
-from odradek.console.cluster.sample import Sample
+from odradek.health.sample import Sample
 
 POINTS_MAX: Final = 180
 # Samples that are closer together than this would give noisy rates.

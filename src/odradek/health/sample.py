@@ -44,6 +44,8 @@ class GroupSample:
     assigned_members: int = 0
     # Whether the lag omits a partition that has records but no commit, or a commit but no leader.
     omits_partitions: bool = False
+    # False if its committed offsets, or the end of one of their partitions, could not be read.
+    is_lag_known: bool = True
 
     @property
     def topics(self) -> frozenset[str]:
@@ -121,6 +123,17 @@ async def take_sample(admin: AdminClient, time_ms: int, applications: Collection
     )
 
 
+async def sample_groups(admin: AdminClient, cluster: Cluster, time_ms: int) -> Sample:
+    """A sample with only the groups and the end offsets that they need. Raises ClientError."""
+    committed = await _groups(admin, ())
+    read_topics = {partition.topic for group in committed for partition in group.offsets}
+    topics = {name: topic for name, topic in cluster.topics.items() if name in read_topics}
+    ends, _, _ = await _partitions(admin, replace(cluster, topics=topics), may_describe=False)
+    written = Counter(partition.topic for partition, end in ends.items() if end)
+    groups = {group.listing.group_id: group.against(ends, written) for group in committed}
+    return Sample(time_ms=time_ms, cluster=cluster, listing=None, quorum=None, ends=ends, directories={}, size_by_topic={}, groups=groups)
+
+
 async def relisted(admin: AdminClient, sample: Sample) -> Sample:
     """The sample with the current topics and without deleted groups, which costs a fraction of a new sample."""
     cluster, listed = await admin.describe_topics(None), await optional(admin.list_groups())
@@ -180,6 +193,7 @@ class _Committed:
     offsets: Mapping[TopicPartition, int]
     lags: Mapping[TopicPartition, int | None]
     is_streams: bool
+    are_offsets_known: bool = True
 
     def against(self, ends: Mapping[TopicPartition, int], written: Counter[str]) -> GroupSample:
         """`written` counts the partitions of each topic whose end offset is above 0."""
@@ -192,7 +206,10 @@ class _Committed:
         is_partial = counted < sum(written[topic] for topic in self.members.subscribed.union(by_topic))
         omits = bool(by_topic) and (is_partial or not self.lags.keys() <= self.offsets.keys() <= ends.keys())
         members, position = self.members, sum(self.offsets.values())
-        return GroupSample(self.listing, members.total, by_topic, position, self.is_streams, members.subscribed, members.assigned, omits)
+        is_known = self.are_offsets_known and self.offsets.keys() <= ends.keys()
+        return GroupSample(
+            self.listing, members.total, by_topic, position, self.is_streams, members.subscribed, members.assigned, omits, is_known
+        )
 
 
 async def _groups(admin: AdminClient, applications: Collection[str]) -> list[_Committed]:
@@ -207,7 +224,8 @@ async def _groups(admin: AdminClient, applications: Collection[str]) -> list[_Co
         offsets |= {partition: one.offset for partition, one in started.items() if one.offset >= 0}
         members = described.get(group.group_id, _Members(0 if group.state == EMPTY else None))
         is_streams = group.type == STREAMS or (members.assignor == STREAMS_ASSIGNOR if members.assignor else group.group_id in applications)
-        found.append(_Committed(group, members, offsets, {partition: one.lag for partition, one in started.items()}, is_streams))
+        lags = {partition: one.lag for partition, one in started.items()}
+        found.append(_Committed(group, members, offsets, lags, is_streams, group.group_id in committed or group.group_id in starts))
     return found
 
 

@@ -1,4 +1,4 @@
-"""Finds what makes a cluster less redundant than its size suggests, for the warnings of `odradek cluster status`."""
+"""Finds what makes a cluster less redundant than its size suggests, for the warnings of `odradek status` and `cluster status`."""
 
 from __future__ import annotations
 

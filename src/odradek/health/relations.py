@@ -1,0 +1,117 @@
+"""The lines of the sources, views and sinks, from SHOW SOURCES, SHOW VIEWS and SHOW SINKS.
+
+The SQL server decides the states and words the problems, and lists only what the user may see. For example,
+
+    {"name": "COPY", "state": "FAILED", "problem": "The target rejects the password. ..."}
+
+becomes "Sink COPY has failed", with that text and `DESCRIBE SINK`. An entry with any problem is at least a warning, also in a state that
+this module does not know.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+from odradek.base.units import age_text
+from odradek.health.connectors import summarize
+from odradek.health.readings import Readings
+from odradek.health.servers import SQL, Server
+from odradek.health.services import query, responding_server, shown_text, url_option
+from odradek.health.verdict import Level, Line, Problem
+
+Entry = Mapping[str, Any]
+
+_LEVEL_BY_STATE: Final = {
+    **dict.fromkeys(("FAILED", "ERROR", "BLOCKED", "INCOMPLETE", "DETACHED"), Level.FAILING),
+    **dict.fromkeys(("PAUSED", "STOPPED", "UNASSIGNED", "DIFFERS", "REPLACEMENT ERROR"), Level.WARNING),
+    "UNKNOWN": Level.UNKNOWN,
+}
+# The threshold of the alert OdradekSinkStale. Sources and views report their own limit, beyond which reads fail.
+SINK_STALENESS_S_MAX: Final = 300
+
+
+async def check_sources(readings: Readings, line: Line) -> None:
+    if (server := await responding_server(readings, line, SQL)) is None:
+        return
+    if (listed := await _show(readings, line, server, "SOURCES")) is None:
+        return
+    _summarize(line, listed["sources"])
+    for source in listed["sources"]:
+        prefix = f"{source['name']}: "
+        messages = [warning["message"] for warning in listed.get("warnings", ())]
+        warnings = [message.removeprefix(prefix) for message in messages if message.startswith(prefix)]
+        reason = source["problem"] or " ".join(warnings)
+        line.problems += _problems(server, "Source", source, reason, f"DESCRIBE SOURCE {_identifier(source['name'])}", source["connector"])
+
+
+async def check_views(readings: Readings, line: Line) -> None:
+    """Includes the persistent queries of streams and tables that have failed."""
+    if (server := await responding_server(readings, line, SQL)) is None:
+        return
+    listed = await _show(readings, line, server, "VIEWS")
+    # A ksqlDB server has no views, but it has queries.
+    if listed is None and line.problems:
+        return
+    views = [] if listed is None else listed["views"]
+    _summarize(line, views)
+    for view in views:
+        line.problems += _problems(server, "View", view, view.get("detached"), f"EXPLAIN {view['queryId']}", view["queryId"])
+    queries = await query(readings, line, SQL, server, "/ksql", {"ksql": "SHOW QUERIES;"})
+    view_ids = {view["queryId"] for view in views}
+    for entry in [] if queries is None else queries[0]["queries"]:
+        if entry["id"] not in view_ids and entry["queryType"] == "PERSISTENT" and entry.get("state") == "ERROR":
+            line.problems += _problems(server, "SQL query", {**entry, "name": entry["id"]}, None, f"EXPLAIN {entry['id']}", entry["id"])
+
+
+async def check_sinks(readings: Readings, line: Line) -> None:
+    if (server := await responding_server(readings, line, SQL)) is None:
+        return
+    if (listed := await _show(readings, line, server, "SINKS")) is None:
+        return
+    _summarize(line, listed["sinks"])
+    for sink in listed["sinks"]:
+        reason = sink["problem"]
+        if not reason and (sink["stalenessSeconds"] or 0) > SINK_STALENESS_S_MAX:
+            reason = f"Its target is {_age(sink['stalenessSeconds'])} behind."
+        line.problems += _problems(server, "Sink", sink, reason, f"DESCRIBE SINK {_identifier(sink['name'])}", sink["connector"])
+
+
+async def _show(readings: Readings, line: Line, server: Server, what: str) -> Entry | None:
+    entities = await query(readings, line, SQL, server, "/ksql", {"ksql": f"SHOW {what};"}, is_optional=True)
+    return None if entities is None else dict(entities[0])
+
+
+def _summarize(line: Line, entries: Sequence[Entry]) -> None:
+    summarize(line, (entry["state"] for entry in entries))
+    stalenesses_s = [entry["stalenessSeconds"] for entry in entries if entry.get("stalenessSeconds") is not None]
+    if stalenesses_s:
+        line.summary += f", at most {_age(max(stalenesses_s))} behind"
+
+
+def _problems(server: Server, noun: str, entry: Entry, reason: str | None, statement: str, subject: str) -> list[Problem]:
+    """None or one."""
+    state, staleness_s, limit_s = entry["state"], entry.get("stalenessSeconds"), entry.get("stalenessLimitSeconds")
+    level = _LEVEL_BY_STATE.get(state, Level.WARNING if reason else Level.OK)
+    if state in ("FAILED", "ERROR"):
+        predicate = "has failed"
+    elif level is not Level.FAILING and staleness_s is not None and limit_s is not None and staleness_s > limit_s:
+        level, predicate = Level.FAILING, f"is {_age(staleness_s)} behind its database"
+        reason = reason or f"Reads wait or fail beyond {_age(limit_s)}."
+    elif state in _LEVEL_BY_STATE:
+        predicate = f"is in the state {state}"
+    elif reason:
+        predicate = "needs attention"
+    else:
+        return []
+    title = f"{noun} {entry['name']} {predicate}"
+    return [Problem(level, title, shown_text(reason or ""), ("sql", "-e", statement), url_option(SQL, server), subject)]
+
+
+def _age(seconds: float) -> str:
+    return age_text(round(seconds * 1_000))
+
+
+def _identifier(name: str) -> str:
+    """Quoting every name also covers the reserved words."""
+    return "`" + name.replace("`", "``") + "`"
