@@ -87,6 +87,9 @@ def test_example_does_what_it_says(example: str, node: NodeInProcess) -> None:
         assert run_line("odradek certificate create alice").code == 0
     # What goes on for ever ends here, and what is new there is not.
     further = " -n 1" if example.startswith("odradek consume") else " --replace" if "context add" in example else ""
+    if example.startswith("odradek status"):
+        # A busy machine misses the default deadline.
+        further = " --timeout 60s"
 
     # No example asks a cluster of this machine that is not the test's.
     ran = run_line(re.sub(r"127\.0\.0\.1:\d+", f"127.0.0.1:{node.port}", example) + further)

@@ -214,7 +214,7 @@ def test_lagging_group_without_members_is_a_warning():
 
 def test_stopped_broker_and_stopped_cluster_are_failing():
     with KafkaCluster(3) as cluster:
-        cluster.create_topic("orders", partitions=3, replicas=3)
+        cluster.create_topic("orders", partitions=3)
         address = f"-b {cluster.bootstrap}"
         cluster.nodes[3].stop()
 
