@@ -30,6 +30,7 @@ from odradek.metadata.standby_offsets import (
     point_text_records,
     point_texts,
 )
+from odradek.metadata.standby_reports import trouble_records
 from odradek.metadata.standby_secrets import report_records
 from odradek.metadata.standby_state import (
     NO_STATE,
@@ -87,6 +88,7 @@ class StandbyCommands:
             standby.STOP: self._stop,
             standby.RESUME: self._resume,
             standby.ANNOUNCE: self._announce,
+            standby.REPORT: self._report,
             standby.SECRETS: lambda report: [*report_records(self.image, self._sender(report), report["brokers"])],
             # Its commit proves that this controller was still active when the command arrived.
             standby.SYNC: lambda _: [NoOpRecord()],
@@ -305,6 +307,9 @@ class StandbyCommands:
             # That cluster is still a standby, so a later promotion is a new decision of the operator.
             records.append(value_record(f"{stored.DISMISSED_STANDBY}{standby_id}", None))
         return [*records, *self._servers_records(standby_id, command), *lease_offset_records(self.image, standby_id, ends)]
+
+    def _report(self, command: Json) -> list[MetadataRecord]:
+        return [*trouble_records(self.image, self._sender(command), str(command["trouble"]), self.now_ms)]
 
     def _stop(self, command: Json) -> list[MetadataRecord]:
         """Stop the writes for a planned switch, or, if the command has a generation, because the standby was promoted."""

@@ -14,14 +14,17 @@ from typing import TYPE_CHECKING, Final
 from odradek.base.name_lists import counted
 from odradek.base.units import age_text, duration_text
 from odradek.health.verdict import Level, Line, Problem
-from odradek.protocol.standby import StandbyStatus
+from odradek.protocol.standby import HALTED, INCOMPLETE, POINT_AGE_MS_MAX, STALE, StandbyStatus
 from odradek.security.acl import AclOperation
 
 if TYPE_CHECKING:
     from odradek.health.readings import Readings
 
-# The threshold of the alert OdradekStandbyPointOld. A standby renews its lease at least every ten seconds.
-POINT_AGE_MS_MAX: Final = 60_000
+_CONSEQUENCES: Final = {
+    HALTED: "It has stopped following this cluster, and does not resume by itself.",
+    STALE: f"Its consistent point is more than {POINT_AGE_MS_MAX // 1_000} s old.",
+    INCOMPLETE: "It has no consistent point yet.",
+}
 _STATUS: Final = ("standby", "status")
 
 
@@ -41,7 +44,9 @@ async def check_standby(readings: Readings, line: Line) -> None:
 
 def has_standby_role(status: StandbyStatus) -> bool:
     """False for a primary that neither has a standby nor was one."""
-    return not status.accepts_writes or bool(status.standbys or status.peer_id or status.warnings or status.problem)
+    return not status.accepts_writes or bool(
+        status.standbys or status.standby_troubles or status.peer_id or status.warnings or status.problem
+    )
 
 
 def standby_summary(status: StandbyStatus, now_ms: int) -> str:
@@ -77,7 +82,7 @@ def _of_read_only(status: StandbyStatus) -> Iterator[Problem]:
     elif status.point_age_ms is None:
         detail = status.problem or f"It cannot take over safely until it has copied {counted(status.lag_records, 'more record')}."
         yield Problem(Level.WARNING, "This standby has no consistent point yet", detail, _STATUS)
-    elif status.point_age_ms > POINT_AGE_MS_MAX:
+    elif status.trouble == STALE:
         title = f"This standby is stale: its consistent point is {duration_text(status.point_age_ms)} old"
         detail = f"A promotion now would lose everything that the primary has accepted since. {status.problem}".strip()
         yield Problem(Level.FAILING, title, detail, _STATUS)
@@ -87,10 +92,15 @@ def _of_primary(status: StandbyStatus, now_ms: int) -> Iterator[Problem]:
     if status.awaits_predecessor:
         detail = "It does not protect this cluster until `odradek standby rejoin` is run on it."
         yield Problem(Level.WARNING, f"The old primary {status.peer_id} has not rejoined", detail, _STATUS)
+    troubles = status.standby_troubles or {}
+    for standby_id, trouble in sorted(troubles.items()):
+        detail = f"{_CONSEQUENCES.get(trouble, '')} `odradek standby status` on that cluster has the cause.".strip()
+        yield Problem(Level.WARNING, f"Standby {standby_id} is {trouble}", detail, _STATUS)
     for standby_id, renewed_ms in sorted(_attached_standbys(status).items()):
-        if now_ms - renewed_ms > POINT_AGE_MS_MAX:
+        # A standby renews its lease at least every ten seconds.
+        if standby_id not in troubles and now_ms - renewed_ms > POINT_AGE_MS_MAX:
             title = f"Standby {standby_id} has been silent for {duration_text(now_ms - renewed_ms)}"
-            yield Problem(Level.WARNING, title, "It is down, cut off or halted, and lacks the records written since.", _STATUS)
+            yield Problem(Level.WARNING, title, "It is down or cut off, and lacks the records written since.", _STATUS)
 
 
 def _attached_standbys(status: StandbyStatus) -> dict[str, int]:

@@ -77,8 +77,16 @@ RENEW: Final = "renew"
 STOP: Final = "stop"
 RESUME: Final = "resume"
 ANNOUNCE: Final = "announce"
+REPORT: Final = "report"
 SYNC: Final = "sync"
 OPERATOR_COMMANDS: Final = (FOLLOW, PROMOTE, CANCEL, REMOVE)
+
+# Why a standby does not protect its primary.
+HALTED: Final = "halted"
+STALE: Final = "stale"
+INCOMPLETE: Final = "incomplete"
+# A standby with an older point is stale. This is also the threshold of the alert OdradekStandbyPointOld.
+POINT_AGE_MS_MAX: Final = 60_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -113,7 +121,9 @@ class StandbyStatus:
     is_predecessor_stopped: bool = False
     # When each standby of this cluster last renewed its lease, by cluster id.
     standbys: Mapping[str, int] | None = None
-    # Whether one of them is the predecessor, and has not rejoined yet.
+    # The `trouble` that this primary's standbys have reported, by cluster id. A halted one may have no lease.
+    standby_troubles: Mapping[str, str] | None = None
+    # Whether one of the standbys is the predecessor, and has not rejoined yet.
     awaits_predecessor: bool = False
     # Whether one of them has not renewed its lease since the queried node started.
     has_unheard_standby: bool = False
@@ -141,6 +151,17 @@ class StandbyStatus:
     @property
     def accepts_writes(self) -> bool:
         return self.role == "primary"
+
+    @property
+    def trouble(self) -> str:
+        """HALTED, STALE, INCOMPLETE for a standby without a point, or else an empty string."""
+        if self.is_halted:
+            return HALTED
+        if self.role != "standby":
+            return ""
+        if self.point_age_ms is None:
+            return INCOMPLETE
+        return STALE if self.point_age_ms > POINT_AGE_MS_MAX else ""
 
     def to_json(self) -> Json:
         return asdict(self)

@@ -8,6 +8,7 @@ from odradek.config.broker.standby_link import StandbyLink
 from odradek.metadata import standby_state as stored
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.standby_offsets import later_point, leases_of
+from odradek.metadata.standby_reports import reported_troubles
 from odradek.protocol.standby import StandbyStatus
 from odradek.standby import inherited_defaults, link_warnings, separate_users
 
@@ -85,6 +86,7 @@ def standby_status(image: MetadataImage, cluster_id: str, now_ms: int) -> Standb
         was_planned=state.was_planned,
         is_predecessor_stopped=state.is_predecessor_stopped,
         standbys={standby_id: lease.renewed_ms for standby_id, lease in leases.items()},
+        standby_troubles=reported_troubles(image, now_ms) if is_primary else {},
         awaits_predecessor=not all(lease.is_attached for lease in leases.values()),
         later_point_ms=None if later is None else later.point_ms,
         incomplete_partitions=() if later is None else later.incomplete,

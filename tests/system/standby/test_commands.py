@@ -283,6 +283,9 @@ def test_removed_standby_stops_following_until_it_rejoins(clusters):
 
     assert status("east")["standbys"] == {}
     wait_until(lambda: "this standby was removed" in run_line("odradek standby status --context west").out, "the standby's halt")
+    on_standby = run_line("odradek doctor --context west")
+    assert (on_standby.code, "BAD   this standby has stopped following" in on_standby.out) == (1, True)
+    wait_until(lambda: f"WARN  standby {west_id} is halted" in output_of("doctor", "--context", "east"), "the standby's report")
     output_of("standby", "rejoin", "east", "--context", "west", "--yes")
     assert values("orders", "west") == ["first"]
 

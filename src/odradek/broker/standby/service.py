@@ -15,6 +15,7 @@ from odradek.broker.standby.link_keeper import LinkKeeper
 from odradek.broker.standby.parts import StandbyParts, wait_for_event
 from odradek.broker.standby.primary_client import PrimaryClient
 from odradek.broker.standby.snapshots import Snapshots
+from odradek.broker.standby.trouble_reports import report_trouble
 from odradek.config.broker.roles import is_broker, is_controller
 from odradek.config.broker.standby_link import StandbyLink, configured_link, require_protection
 from odradek.controller.standby_commands import StandbyCommands
@@ -50,6 +51,7 @@ class StandbyService:
         self._watching: asyncio.Task[None] | None = None
         self._driving: asyncio.Task[None] | None = None
         self._keeping_link: asyncio.Task[None] | None = None
+        self._reporting: asyncio.Task[None] | None = None
         self._is_closed = False
         self._started_ms = parts.clock.now_ms()
 
@@ -117,7 +119,7 @@ class StandbyService:
     def close(self) -> None:
         self._is_closed = True
         self.copies.stop()
-        for task in (self._copying, self._watching, self._driving, self._keeping_link):
+        for task in (self._copying, self._watching, self._driving, self._keeping_link, self._reporting):
             if task is not None:
                 task.cancel()
 
@@ -134,6 +136,7 @@ class StandbyService:
                 running = term
                 self._driving = None if term is None else self.parts.tasks.keep(partial(self._drive, term), name="standby")
                 self._keep_link(None if term is None else term.link or term.watched_link)
+                self._report_trouble(term.link if term is not None and term.role == stored.STANDBY else None)
             await wait_for_event(self._wake, TERM_CHECK_S)
 
     def _keep_link(self, link_text: str | None) -> None:
@@ -142,6 +145,13 @@ class StandbyService:
             self._keeping_link = None
         if link_text is not None and StandbyLink.from_text(link_text).has_credentials:
             self._keeping_link = self.parts.tasks.keep(LinkKeeper(self.parts, link_text).run, name="standby")
+
+    def _report_trouble(self, link_text: str | None) -> None:
+        if self._reporting is not None:
+            self._reporting.cancel()
+            self._reporting = None
+        if link_text is not None:
+            self._reporting = self.parts.tasks.keep(partial(report_trouble, self.parts, link_text), name="standby")
 
     async def _drive(self, term: Term) -> None:
         """Run a term until it is cancelled. If a commit has failed, the term starts again from the stored state."""

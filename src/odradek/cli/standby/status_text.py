@@ -30,6 +30,8 @@ def _primary_lines(status: StandbyStatus, now_ms: int) -> Iterator[str]:
             yield f"the old primary {standby_id} has not rejoined"
         else:
             yield f"standby {standby_id} last renewed its lease {duration_text(max(0, now_ms - renewed_ms))} ago"
+    for standby_id, trouble in sorted((status.standby_troubles or {}).items()):
+        yield f"warning: standby {standby_id} is {trouble}; `odradek standby status` on that cluster has the cause"
     if status.has_unheard_standby:
         yield "warning: a standby has not contacted this node since its start, so a Connect worker or a mirror that starts now waits for it"
     if is_predecessor_running(status):
