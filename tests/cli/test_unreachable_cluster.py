@@ -29,6 +29,7 @@ NOT_ASKED = {
     "schema breaks": "it asks a registry first",
     "sql definition": "it queries a SQL server, and only prints the brokers' address",
     "standby rejoin": "it reads the context of the primary first",
+    "status": "its verdict reports the outage, and it still checks the services",
     "streams check": "it loads its program first",
     "streams rebuild": "it loads its program first",
     "streams run": "it waits for the cluster",
