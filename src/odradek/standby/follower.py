@@ -192,6 +192,8 @@ class Follower:
             return self._records_after_saving(image, state, progress)
         if state.has_point and (lost := progress.keys_in(LOST)):
             return self._starting_again(image, lost)
+        if progress.with_gaps and (with_gaps := progress.with_gaps.difference(rejoin.being_cleared(image))):
+            return self._starting_again(image, sorted(with_gaps))
         if state.must_clear:
             self._candidates.clear()
             return self._records_after_lost_lease(image, state, progress)
@@ -281,6 +283,8 @@ class Follower:
                 return f"saving the divergent records of {partition_names(image, unsaved)}"
             undecided = rejoin.undecided(image, progress, self.latest)
             return f"waiting for all replicas of {partition_names(image, undecided)} to report" if undecided else ""
+        if standby_state(image).must_clear:
+            return "comparing the compacted logs with the primary's, before they are copied again"
         if clearing := rejoin.being_cleared(image):
             return f"waiting for all replicas of {partition_names(image, clearing)}, which are copied again"
         if short := progress.short_of(recorded_point(image)):

@@ -77,6 +77,8 @@ class Progress:
     settings: Mapping[int, BrokerSettings] = field(default_factory=dict)
     saving_numbers: Mapping[int, int] = field(default_factory=dict)
     full_broker_ids: tuple[int, ...] = ()
+    # The partitions that have lost records in a power loss while this cluster was a primary.
+    with_gaps: frozenset[PartitionKey] = frozenset()
 
     @classmethod
     def from_json(cls, reports: Mapping[int, Json], image: MetadataImage, before: Progress | None = None) -> Progress:
@@ -101,7 +103,9 @@ class Progress:
         settings = {broker_id: BrokerSettings(*report["settings"]) for broker_id, report in reports.items() if "settings" in report}
         saving_numbers = {broker_id: report.get("saving_number", 0) for broker_id, report in reports.items()}
         full_broker_ids = tuple(sorted(broker_id for broker_id, report in reports.items() if report.get("is_full")))
-        return cls(tokens, leaders, replicas, settings, saving_numbers, full_broker_ids)
+        gaps = [(Uuid(bytes.fromhex(topic_id)), index) for report in reports.values() for topic_id, index in report.get("gaps", ())]
+        with_gaps = frozenset(key for key in gaps if key[0] in image.topics.by_id and key[1] in image.topics.by_id[key[0]].partitions)
+        return cls(tokens, leaders, replicas, settings, saving_numbers, full_broker_ids, with_gaps)
 
     def keys_in(self, condition: str) -> list[PartitionKey]:
         return [key for key, progress in self.leaders.items() if progress.condition == condition]

@@ -21,6 +21,7 @@ from odradek.metadata.record_codec import MetadataRecord
 from odradek.metadata.standby_state import OtherPrimary, standby_state
 from odradek.protocol import standby
 from odradek.protocol.standby import Json
+from odradek.standby.snapshot import Snapshot
 
 SERVERS_MAX: Final = 10
 
@@ -31,6 +32,12 @@ def own_servers(image: MetadataImage, link: StandbyLink) -> str:
     endpoints = [endpoint for _, broker in sorted(image.cluster.brokers.items()) for endpoint in broker.listeners.values() if endpoint.host]
     matching = [endpoint for endpoint in endpoints if SecurityProtocol(endpoint.security_protocol).name == protocol]
     return ",".join(f"{endpoint.host}:{endpoint.port}" for endpoint in (matching or endpoints)[:SERVERS_MAX])
+
+
+def address_records(image: MetadataImage, snapshot: Snapshot) -> list[MetadataRecord]:
+    """Store the siblings that a snapshot names. A restored primary knows only those of its backup."""
+    is_same_history = snapshot.generation == standby_state(image).peer_generation
+    return list(stored.value_changes(image, stored.SIBLING, snapshot.siblings)) if is_same_history else []
 
 
 def is_promoted_sibling(image: MetadataImage, fork: Json) -> bool:

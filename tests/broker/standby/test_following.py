@@ -480,3 +480,25 @@ def test_offline_partition_does_not_end_the_lease(has_point):
         await pair.west.catch_up()
 
     pair.run(scenario)
+
+
+def test_rejoin_finishes_when_an_idle_primary_has_lost_records_of_a_compacted_topic():
+    pair = Pair()
+
+    async def scenario():
+        await pair.start(orders=NewTopic(1, settings={"cleanup.policy": "compact"}))
+        await write(pair.east, "kept")
+        filesystem, path = pair.east.nodes[0].disk.mount(), "/data/orders-0/00000000000000000000.log"
+        flushed = filesystem.read_bytes(path)
+        await write(pair.east, "lost")
+        await pair.west.catch_up()
+        await pair.east.nodes[0].crash(CrashKind.PROCESS)
+        pair.east.nodes[0].disk.mount().write_bytes(path, flushed, sync=True)
+        await pair.east.start()
+        await pair.west.until("halt", lambda status: status.is_halted)
+        await pair.west.follow(pair.east)
+        await pair.west.catch_up()
+
+        assert (await values_in(pair.west), await pair.west.saved_values()) == (["kept"], {ORDERS: {"lost"}})
+
+    pair.run(scenario)

@@ -14,7 +14,7 @@ from odradek.config.resource_type import ResourceType
 from odradek.metadata.standby_state import LINK, standby_values
 from odradek.protocol import standby
 from odradek.storage.directories.restore_marker import RESTORE_MARKER
-from tests.broker.standby.pair import ORDERS, Pair, numbered, promote, values_in, write
+from tests.broker.standby.pair import ORDERS, Pair, numbered, promote, restart, values_in, write
 from tests.simulator.machine.disk import CrashKind
 from tests.simulator.machine.links import both_ways
 from tests.simulator.standby.checks import check_equal, latest_values
@@ -434,6 +434,33 @@ def test_rejoin_saves_the_divergent_records_that_are_only_in_the_remote_store():
 
         assert (await pair.east.saved_values())[ORDERS] >= set(numbered("lost", 40))
         assert await values_in(pair.east) == numbered("common", 30) + numbered("new", 50)
+
+    pair.run(scenario)
+
+
+def test_rejoin_copies_a_log_again_that_a_power_loss_has_left_with_a_gap():
+    pair = Pair()
+
+    async def scenario():
+        await pair.start(orders=NewTopic(1, settings={"internal.segment.bytes": "1024"}))
+        await write(pair.east, *numbered("a", 35))
+        await pair.west.catch_up()
+        node = pair.east.nodes[0]
+        await node.crash(CrashKind.PROCESS)
+        await promote(pair.west, force=True)
+        filesystem = node.disk.mount()
+        segments = sorted(name for name in filesystem.list_names("/data/orders-0") if name.endswith(".log"))
+        # A power loss has taken the middle segment, and the checkpoint that would vouch for it.
+        filesystem.unlink(f"/data/orders-0/{segments[1]}")
+        filesystem.write_bytes("/data/recovery-point-offset-checkpoint", b"0\n0\n", sync=True)
+        await pair.east.start()
+        assert len(await values_in(pair.east)) < 35
+        await restart(pair.east, {})
+        await pair.east.follow(pair.west)
+        await pair.east.catch_up()
+
+        assert await values_in(pair.east) == numbered("a", 35)
+        assert not pair.east.has_accepted_gap(ORDERS)
 
     pair.run(scenario)
 

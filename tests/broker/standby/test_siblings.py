@@ -6,6 +6,7 @@ import pytest
 
 from odradek.protocol import standby
 from tests.broker.standby.pair import ORDERS, Pair, promote, values_in, write
+from tests.broker.standby.test_two_primaries import back_up_east, restore_east
 from tests.simulator.machine.links import both_ways
 from tests.simulator.standby.checks import check_equal
 from tests.simulator.standby.region import Region
@@ -88,6 +89,44 @@ def test_second_standby_warns_while_the_old_primary_accepts_writes_and_saves_the
 
         assert await north.saved_values() == {ORDERS: {"lost"}}
         assert (await north.status()).warnings == ()
+
+    pair.run(scenario)
+
+
+def test_second_standby_that_has_halted_for_a_restored_old_primary_follows_the_promoted_one():
+    pair = Pair()
+    north = with_north(pair)
+
+    async def scenario():
+        await start_all(pair, north)
+        backup = await back_up_east(pair)
+        await pair.west.catch_up()
+        links = list(both_ways(north.hosts, pair.west.hosts))
+        pair.world.around.network.links.cut(links)
+        await promote(pair.west)
+        await pair.west.until("notify the old primary", lambda status: status.is_predecessor_stopped)
+        await restore_east(pair, backup)
+        await north.until("halt", lambda status: status.is_halted)
+        pair.world.around.network.links.mend(links)
+
+        await until_follows(north, pair.west)
+
+    pair.run(scenario)
+
+
+def test_removed_standby_keeps_its_point_after_a_promotion():
+    pair = Pair()
+    north = with_north(pair)
+
+    async def scenario():
+        await start_all(pair, north)
+        await pair.east.command(standby.REMOVE, cluster_id=north.cluster_id)
+        halted = await north.until("halt", lambda status: status.is_halted)
+        await promote(pair.west)
+        await asyncio.sleep(20)
+        status = await north.status()
+
+        assert (status.peer_id, status.point_ms) == (pair.east.cluster_id, halted.point_ms)
 
     pair.run(scenario)
 

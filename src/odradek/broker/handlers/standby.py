@@ -19,7 +19,7 @@ from odradek.config.broker.standby_link import ENCRYPTED, SHARED_SECRET, Standby
 from odradek.controller.fork import stops_copied_connectors
 from odradek.metadata import standby_state as stored
 from odradek.metadata.restore_generation import generation_of
-from odradek.metadata.standby_offsets import point_texts
+from odradek.metadata.standby_offsets import leases_of, point_texts
 from odradek.protocol import standby
 from odradek.protocol.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResponse
 from odradek.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse
@@ -109,7 +109,8 @@ def _other_standbys(node: Node, standby_id: str) -> Json:
     """The addresses of this cluster's other standbys, and the one for which it has stopped its writes."""
     state = stored.standby_state(node.image)
     omitted = {standby_id, *stored.values_under(node.image, stored.DISMISSED_STANDBY)}
-    servers = stored.values_under(node.image, stored.STANDBY_SERVERS)
+    # A standby that was removed, or has lost its lease, keeps its point until an operator acts.
+    servers = stored.values_under(node.image, stored.STANDBY_SERVERS) if standby_id in leases_of(node.image) else {}
     return {
         "siblings": {cluster_id: text for cluster_id, text in servers.items() if cluster_id not in omitted},
         "successor_id": state.peer_id if state.role == stored.STOPPED and state.peer_id != standby_id else "",

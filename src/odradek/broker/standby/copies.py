@@ -293,7 +293,8 @@ class Copies:
 
     def report(self, query: Json) -> Json:
         """The answer to PROGRESS (`standby.progress`). If `since` is the id of the previous report, it has only the changed rows."""
-        report = {"token": self._token, "settings": self.settings, "saving_number": self._saving_number, "is_full": self._is_full}
+        report: Json = {"token": self._token, "settings": self.settings, "saving_number": self._saving_number, "is_full": self._is_full}
+        report["gaps"] = [[partition.topic_id.hex(), partition.index] for partition in self.roles.gaps.copies]
         if "since" not in query:
             return report | {"partitions": self._rows_of(self._parts.partitions)}
         if query["since"] != self._report_id or self._is_saving:

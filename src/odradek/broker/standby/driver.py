@@ -137,6 +137,9 @@ class RoleDriver:
                 await self._cancel_switch()
             elif term.role == stored.STANDBY and not term.is_halted:
                 await _run_all([self._follow(), self._follow_promoted_sibling()])
+            elif term.role == stored.STANDBY and not is_restored_standby(self._parts.image):
+                # The former primary may have returned without its last records, or from a backup, before this standby saw the promotion.
+                await self._follow_promoted_sibling()
         finally:
             self._siblings.close()
             if self._client is not None:
@@ -280,7 +283,7 @@ class RoleDriver:
         snapshot = Snapshot.from_json(response, follower.latest)
         self._primary_seen_ms, self._successor_id = clock.monotonic_ms(), snapshot.successor_id
         self._lease_ms = snapshot.lease_ms
-        await self._commit(lambda image: stored.value_changes(image, stored.SIBLING, snapshot.siblings))
+        await self._commit(lambda image: siblings.address_records(image, snapshot))
         if snapshot.successor_id:
             cause = self._siblings.errors.get(snapshot.successor_id, "that cluster has not reported that it is the primary")
             raise PrimaryStopped(siblings.successor_problem(snapshot.successor_id, cause))

@@ -21,6 +21,7 @@ from odradek.net.peer_client import Address
 from odradek.protocol.messages.fetch import FetchPartition, FetchRequest, FetchResponse, FetchTopic, ForgottenTopic, PartitionData
 from odradek.protocol.messages.list_offsets import ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic
 from odradek.replication.session_epochs import INITIAL_EPOCH, NO_SESSION, next_epoch
+from odradek.standby.progress import UNVERIFIED
 from odradek.standby.snapshot import PartitionKey
 
 # One request is in flight, so this size divided by the round trip time limits the throughput.
@@ -162,10 +163,16 @@ class PrimaryFetcher:
         self._session_id = response.session_id
         self._session_epoch = INITIAL_EPOCH if response.session_id == NO_SESSION else next_epoch(self._session_epoch)
         size = 0
+        omitted = {(topic.topic_id, fetch.partition): None for topic in request.topics for fetch in topic.partitions}
         for topic in response.responses:
             for result in topic.partitions:
+                omitted.pop((topic.topic_id, result.partition_index), None)
                 await self._take((topic.topic_id, result.partition_index), result)
                 size += len(result.records or b"")
+        for key in omitted:
+            # A session omits a partition without records or errors. After a truncation, that is the only sign that the logs now match.
+            if self._sent[key][0].condition == UNVERIFIED:
+                await self._take(key, PartitionData(partition_index=key[1]))
         if response.throttle_time_ms > 0:
             await asyncio.sleep(response.throttle_time_ms / 1000)
         return size

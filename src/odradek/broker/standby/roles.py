@@ -13,6 +13,7 @@ from typing import final
 from odradek.base.errors import StorageFailure
 from odradek.base.identifiers import NO_LEADER_EPOCH
 from odradek.broker.replicas.partition import Partition
+from odradek.broker.standby.accepted_gaps import AcceptedGaps
 from odradek.broker.standby.changed_partitions import ChangedPartitions
 from odradek.broker.standby.parts import StandbyParts
 from odradek.broker.standby.saved_records import save_blocking
@@ -32,6 +33,7 @@ class ReplicaRoles:
     def __init__(self, parts: StandbyParts, on_registration: Callable[[Partition, PartitionRegistration], None]) -> None:
         self._parts = parts
         self._on_registration = on_registration
+        self.gaps = AcceptedGaps(parts)
         self._applied_state: StandbyState | None = None
         self._applied_texts: Mapping[str, str] = {}
         self._changes = ChangedPartitions(parts)
@@ -80,6 +82,7 @@ class ReplicaRoles:
             return
         state = standby_state(self._parts.image)
         self._set_role(partition, registration, state)
+        self.gaps.before_registration(partition, registration.leader)
         if partition.is_copy:
             self._on_registration(partition, registration)
         if registration.leader_epoch == partition.leader_epoch:
@@ -89,6 +92,7 @@ class ReplicaRoles:
             if held.staged_end_offset > 0 or held.leader_epochs.latest_epoch != NO_LEADER_EPOCH:
                 log.info("log is emptied, and copied again from the primary", extra={"partition": str(partition.topic_partition)})
                 held.truncate_fully_and_start_at(0)
+            self.gaps.on_emptied(partition)
             return
         point = self.point_of(partition)
         if point is None:
