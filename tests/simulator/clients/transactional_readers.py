@@ -194,5 +194,7 @@ def found_in(partition_response: PartitionData, place: Place, position: int) -> 
             if any(control_type_of(record.key) is ControlType.ABORT for record in decode_records(data, at)):
                 aborting.discard(producer_id)
         elif not (header.is_transactional() and producer_id in aborting):
-            records += [(record.offset, (record.value or b"").decode()) for record in decode_records(data, at) if record.offset >= position]
+            # The values of the internal topics are binary.
+            values = [(record.offset, (record.value or b"").decode(errors="replace")) for record in decode_records(data, at)]
+            records += [(offset, value) for offset, value in values if offset >= position]
     return Found(tuple(records), next_position)

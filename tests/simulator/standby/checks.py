@@ -26,6 +26,7 @@ from tests.simulator.standby.workload import (
     PARTITIONS,
     STATE,
     Acknowledged,
+    Step,
     Workload,
     number_of,
     state_after,
@@ -42,6 +43,14 @@ SAME_CONTENTS: Final = "a standby equals its primary"
 DIVERGENT_SAVED: Final = "a rejoin saves what it removes"
 COPIED_SAVED: Final = "a promotion saves what it removes"
 ONLY_ROLE_CHANGES: Final = "a failover changes nothing but the role"
+SECOND_FOLLOWS: Final = "a second standby follows the promoted one"
+RECOVERS: Final = "a full standby follows again"
+LEASE_LASTS: Final = "an offline partition ends no lease"
+ROTATION_COVERS: Final = "a retired password works in no cluster"
+BOTH_REPORT: Final = "two primaries report each other"
+LOST_SAVED: Final = "a standby saves what its primary has lost"
+# The coordinators of an idle primary can still finish a transaction.
+CATCH_UPS_MAX: Final = 3
 
 
 class Contents(NamedTuple):
@@ -135,26 +144,52 @@ def check_seen(contents: Contents, seen: Mapping[TopicPartition, Sequence[Stored
             raise BrokenPromise(NOTHING_BEYOND, f"a consumer read {records[-1]} from {partition}, which the promotion has removed")
 
 
-async def check_saved(former: Region, steps: Sequence[Acknowledged], steps_count: int) -> int:
-    """Check that the orders that the promotion has lost are in the former primary's files. Return their number."""
-    saved = await former.saved_values()
-    lost = [done for done in steps if done.step.number >= steps_count and done.step.partition in ORDERS]
-    if missing := [done.value for done in lost if done.value not in saved.get(done.step.partition, ())]:
-        raise BrokenPromise(DIVERGENT_SAVED, f"no file has {missing}")
-    return len(lost)
+async def check_saved(
+    former: Region, steps: Sequence[Acknowledged], steps_count: int, survivors: Mapping[TopicPartition, Sequence[StoredRecord]] | None
+) -> list[Acknowledged]:
+    """Check that the steps that the promotion has lost are in the former primary's files, and return them.
+
+    `survivors` are the records that it still had after a power loss or a restore.
+    """
+    lost = [done for done in steps if done.step.number >= steps_count]
+    if survivors is not None:
+        lost = [done for done in lost if done.record in survivors[done.step.partition]]
+    return await _check_in_files(DIVERGENT_SAVED, former, lost, steps)
 
 
 async def check_copied_saved(
     promoted: Region, copied_ends: Mapping[TopicPartition, int], steps: Sequence[Acknowledged], steps_count: int
-) -> int:
-    """Check that the steps that the standby had copied, and its promotion has removed, are in its files. Return their number."""
+) -> list[Acknowledged]:
+    """Check that the steps that the standby had copied, and its promotion has removed, are in its files, and return them."""
     removed = [done for done in steps if done.step.number >= steps_count and done.offset < copied_ends.get(done.step.partition, 0)]
-    # A later record can have replaced one of the compacted topic before the standby fetched it.
-    orders = [done for done in removed if done.step.partition in ORDERS]
-    saved = await promoted.saved_values() if orders else {}
-    if missing := [done.value for done in orders if done.value not in saved.get(done.step.partition, ())]:
-        raise BrokenPromise(COPIED_SAVED, f"no file has {missing}")
-    return len(orders)
+    return await _check_in_files(COPIED_SAVED, promoted, removed, steps)
+
+
+async def _check_in_files(
+    guarantee: str, region: Region, removed: Sequence[Acknowledged], steps: Sequence[Acknowledged]
+) -> list[Acknowledged]:
+    """Compaction can remove a record of `state` that a later step has replaced, even one that was not acknowledged."""
+    if not removed:
+        return []
+    sent = [*(done.step for done in steps), Step(steps[-1].step.number + 1)]
+    latest = {step.written_key: step for step in sent if step.partition == STATE}
+    required = [done for done in removed if done.step.partition != STATE or latest[done.step.written_key] == done.step]
+    saved = await region.saved_records()
+    if missing := [done.record for done in required if done.record not in saved.get(done.step.partition, ())]:
+        raise BrokenPromise(guarantee, f"no file of {region.name} has {missing}")
+    return required
+
+
+async def check_lost_by_primary_saved(
+    follower: Region, before: Mapping[TopicPartition, Sequence[StoredRecord]], ends: Mapping[TopicPartition, int]
+) -> None:
+    """`before` are the records that the standby had when its primary lost those from `ends` on."""
+    saved = await follower.saved_records()
+    for partition, records in before.items():
+        latest = {record.key: record for record in records}.values() if partition == STATE else records
+        lost = [record for record in latest if record.offset >= ends[partition] and record.value is not None]
+        if missing := [record for record in lost if record not in saved.get(partition, ())]:
+            raise BrokenPromise(LOST_SAVED, f"no file of {follower.name} has {missing} of {partition}")
 
 
 def shared_settings(region: Region) -> dict[str, object]:
@@ -178,21 +213,40 @@ def check_same_settings(guarantee: str, expected: Mapping[str, object], region: 
 
 
 async def check_equal(primary: Region, follower: Region) -> None:
-    """Compare the settings, the topics and their records, after the standby has caught up with an idle primary."""
+    """Compare the settings, all topics and their records, after the standby has caught up with an idle primary."""
     check_same_settings(SAME_CONTENTS, shared_settings(primary), follower)
     described = [_described(region.image) for region in (primary, follower)]
     if described[0] != described[1]:
         raise BrokenPromise(SAME_CONTENTS, f"the topics differ: {described}")
     for name, (_, partitions_count, configs) in described[0].items():
-        for partition in () if name.startswith("__") else (TopicPartition(name, index) for index in range(partitions_count)):
-            found = [await region.read(partition) for region in (primary, follower)]
-            if configs.get("cleanup.policy") == "compact":
-                found = [sorted(latest_values(records).items()) for records in found]
+        for partition in (TopicPartition(name, index) for index in range(partitions_count)):
+            if primary.has_accepted_gap(partition):
+                await _check_has_more(primary, follower, partition)
+                continue
+            is_compacted = configs.get("cleanup.policy") == "compact"
+            found = await _contents_of_both(primary, follower, partition, is_compacted=is_compacted)
+            for _ in range(CATCH_UPS_MAX if name.startswith("__") else 0):
+                if found[0] != found[1]:
+                    await follower.catch_up()
+                    found = await _contents_of_both(primary, follower, partition, is_compacted=is_compacted)
             if found[0] != found[1]:
                 raise BrokenPromise(
                     SAME_CONTENTS,
                     f"{partition} has {_only_in(*found)} only on the primary, and {_only_in(*found[::-1])} only on the standby",
                 )
+
+
+async def _check_has_more(primary: Region, follower: Region, partition: TopicPartition) -> None:
+    """The primary has lost records from the middle of this log in a power loss, and the standby may still have them."""
+    found = [await region.records_on_disk(partition) for region in (primary, follower)]
+    # Compaction and tiering can have removed the earlier ones from the standby's disk.
+    if found[0] and found[0][-1].value is not None and found[0][-1] not in found[1]:
+        raise BrokenPromise(SAME_CONTENTS, f"{partition} has {found[0][-1]} only on the primary")
+
+
+async def _contents_of_both(primary: Region, follower: Region, partition: TopicPartition, *, is_compacted: bool) -> list[Sequence[object]]:
+    found = [await region.read(partition) for region in (primary, follower)]
+    return [sorted(latest_values(records).items()) if is_compacted else records for records in found]
 
 
 def _only_in(records: Sequence[object], others: Sequence[object]) -> list[object]:
@@ -218,18 +272,22 @@ class PointWitness:
     """Collects every point that a standby records, as a subscriber of its nodes' metadata."""
 
     def __init__(self) -> None:
-        self._ends: dict[str, dict[TopicPartition, int]] = {}
+        # By the primary's cluster id and the point's time.
+        self._ends: dict[tuple[str, str], dict[TopicPartition, int]] = {}
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
         state, point_ms = standby_state(image), standby_values(image).get(POINT_MS, "")
-        if state.role == STANDBY and state.has_point and point_ms not in self._ends:
+        if state.role == STANDBY and state.has_point and (state.peer_id, point_ms) not in self._ends:
             names = image.topics.by_id
             points = recorded_point(image).items()
-            self._ends[point_ms] = {TopicPartition(names[topic_id].name, index): point.end for (topic_id, index), point in points}
+            self._ends[state.peer_id, point_ms] = {
+                TopicPartition(names[topic_id].name, index): point.end for (topic_id, index), point in points
+            }
 
-    def check(self, steps: Sequence[Acknowledged]) -> int:
-        """Check that each point since the last call has a prefix of `steps`. Return the number of points."""
-        collected, self._ends = self._ends, {}
+    def check(self, primary: Region, steps: Sequence[Acknowledged]) -> int:
+        """Check that each point of `primary` since the last call has a prefix of `steps`. Return the number of points."""
+        collected = {point_ms: ends for (primary_id, point_ms), ends in self._ends.items() if primary_id == primary.cluster_id}
+        self._ends = {}
         for point_ms, ends in collected.items():
             included = [done.offset < ends.get(done.step.partition, 0) for done in steps]
             if included != sorted(included, reverse=True):

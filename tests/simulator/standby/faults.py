@@ -1,4 +1,7 @@
-"""What goes wrong in and between two regions. A region loses one node at a time, which a single node survives only without a power loss."""
+"""What goes wrong in and between two regions. A region loses one node at a time, and a single node keeps its power.
+
+`incidents.py` has the faults that need an operator, or after which a standby has to catch up before it can be promoted.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +12,7 @@ from typing import Final
 from tests.simulator.machine.disk import CrashKind
 from tests.simulator.machine.links import both_ways
 from tests.simulator.machine.world import World
-from tests.simulator.standby.region import PATIENCE_S, PAUSE_S, Region
+from tests.simulator.standby.region import Region
 
 FAULT_RATIO: Final = 0.45
 TROUBLE_MS: Final = (100, 1_000, 2_500)
@@ -88,9 +91,7 @@ class Faults:
             await (node.stop() if kind == "restart" else node.crash(CrashKind.PROCESS if kind == "kill" else CrashKind.POWER))
             await asyncio.sleep(duration_s)
             await node.start()
-        async with asyncio.timeout(PATIENCE_S):
-            while not region.is_whole:
-                await asyncio.sleep(PAUSE_S)
+        await region.until_whole()
 
     def _note(self, kind: str, node: str) -> None:
         self._counts[kind] += 1

@@ -1,4 +1,4 @@
-"""One of the two clusters of a standby scenario, as its operator and its readers reach it."""
+"""One of the clusters of a standby scenario, as its operator and its readers reach it."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition, random_uuid, uuid_to_text
 from odradek.broker.formatting import FormatRequest, InitialQuorum, format_directories
+from odradek.broker.standby import accepted_gaps
 from odradek.client.admin.admin import Admin
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.producer.producer import Producer
@@ -29,7 +30,7 @@ from tests.simulator.clients.client import NoResponse
 from tests.simulator.clients.cluster_client import ClusterClient, ClusterView
 from tests.simulator.clients.group_witness import NoWitness
 from tests.simulator.clients.transactional_readers import found_in
-from tests.simulator.machine.node import CLIENT_PORT, CONTROLLER_PORT, SimulatedNode
+from tests.simulator.machine.node import CLIENT_PORT, CONTROLLER_PORT, LOG_DIRECTORY, SimulatedNode
 from tests.simulator.machine.remote_store import MachineBucket
 from tests.simulator.machine.stream import connector_of
 from tests.simulator.machine.virtual_loop import Life
@@ -53,6 +54,15 @@ SETTINGS: Final[Mapping[str, str]] = {
     "log.cleaner.backoff.ms": "700",
     "odradek.standby.point.interval.ms": "700",
 }
+LINK_PORT: Final = 9094
+# Only the standbys authenticate. The nodes, the applications and the operator use a listener without authentication.
+SECURED: Final[Mapping[str, str]] = {
+    "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,LINK:SASL_PLAINTEXT",
+    "sasl.enabled.mechanisms": "SCRAM-SHA-512",
+    "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "super.users": ";".join(["User:ANONYMOUS", *(f"User:link-{number}" for number in range(10))]),
+    "delegation.token.secret.key": "the same in all regions",
+}
 CLIENT_SETTINGS: Final[Mapping[str, object]] = {"request.timeout.ms": 2_000, "socket.connection.setup.timeout.ms": 1_000}
 
 
@@ -73,6 +83,7 @@ class Region:
         settings: Mapping[str, str] | None = None,
         *,
         is_tiered: bool = False,
+        is_secured: bool = False,
         has_dedicated_controller: bool = False,
     ) -> None:
         self.name = name
@@ -97,6 +108,8 @@ class Region:
             common |= {**NODE_SETTINGS, "rlmm.config.remote.log.metadata.topic.replication.factor": factor}
         common |= settings or {}
         self.nodes = [world.node(f"{name}-{number}", common | {"node.id": str(number)}) for number in range(1, size + 1)]
+        for node in self.nodes if is_secured else ():
+            node.configure({**SECURED, "listeners": f"{node.given_settings['listeners']},LINK://{node.name}:{LINK_PORT}"})
         self._controllers = [self._dedicated_controller(common)] if has_dedicated_controller else []
         self.store: dict[str, bytes] = {}
         for node in self.nodes + self._controllers:
@@ -107,6 +120,7 @@ class Region:
                 node.bucket = MachineBucket(self.store, world.rng_for(f"{node.name}/remote store"))
         self.hosts = [node.name for node in self.nodes]
         self.servers = ",".join(f"{host}:{CLIENT_PORT}" for host in self.hosts)
+        self.link_servers = ",".join(f"{host}:{LINK_PORT}" for host in self.hosts) if is_secured else self.servers
 
     def _dedicated_controller(self, common: Mapping[str, str]) -> SimulatedNode:
         name = f"{self.name}-controller"
@@ -133,6 +147,11 @@ class Region:
         partitions = [partition for topic in self.image.topics.by_id.values() for partition in topic.partitions.values()]
         is_in_sync = all(partition.has_leader and len(partition.isr) == len(partition.replicas) for partition in partitions)
         return is_in_sync and all(node.is_running for node in self.nodes)
+
+    async def until_whole(self) -> None:
+        async with asyncio.timeout(PATIENCE_S):
+            while not self.is_whole:
+                await asyncio.sleep(PAUSE_S)
 
     # Applications
 
@@ -186,8 +205,8 @@ class Region:
         self._world.trace.note("operator", f"sends {operation} to {self.name}", arguments)
         await self.retried(operation, attempt, timeout_ms=20_000)
 
-    async def follow(self, primary: Region) -> None:
-        await self.command(standby.FOLLOW, servers=primary.servers, settings={})
+    async def follow(self, primary: Region, settings: Mapping[str, str] | None = None) -> None:
+        await self.command(standby.FOLLOW, servers=primary.link_servers, settings=settings or {})
 
     async def status(self) -> StandbyStatus:
         async def attempt(client: ClusterClient) -> StandbyStatus:
@@ -196,12 +215,12 @@ class Region:
 
         return await self.retried(standby.STATUS, attempt)
 
-    async def until(self, what: str, condition: Callable[[StandbyStatus], object]) -> StandbyStatus:
+    async def until(self, what: str, condition: Callable[[StandbyStatus], object], *, guarantee: str = "progress") -> StandbyStatus:
         """Poll the status until it meets `condition`."""
         deadline_s = self._world.around.loop.time() + PATIENCE_S
         while not condition(status := await self.status()):
             if self._world.around.loop.time() > deadline_s:
-                raise BrokenPromise("progress", f"{self.name} does not {what}: {status}")
+                raise BrokenPromise(guarantee, f"{self.name} does not {what}: {status}")
             await asyncio.sleep(PAUSE_S)
         return status
 
@@ -234,8 +253,11 @@ class Region:
         return {TopicPartition(image.topics.by_id[topic_id].name, index): leader.replicated_offset for (topic_id, index), leader in leaders}
 
     async def saved_values(self) -> dict[TopicPartition, set[str | None]]:
-        """The values in the files that all brokers list as saved."""
-        found: dict[TopicPartition, set[str | None]] = {}
+        return {partition: {record.value for record in records} for partition, records in (await self.saved_records()).items()}
+
+    async def saved_records(self) -> dict[TopicPartition, set[StoredRecord]]:
+        """The records in the files that all brokers list as saved."""
+        found: dict[TopicPartition, set[StoredRecord]] = {}
         for number, node in enumerate(self.nodes, 1):
 
             async def attempt(client: ClusterClient, number: int = number) -> list[dict]:
@@ -243,8 +265,8 @@ class Region:
                 return standby.query_result(response)["saved"]
 
             for saved in (SavedRecords(**entry) for entry in await self.retried(standby.SAVED, attempt)):
-                values = found.setdefault(TopicPartition(saved.topic, saved.partition), set())
-                values.update(record.value for record in _records_in(node.disk.mount().read_bytes(saved.path)))
+                records = found.setdefault(TopicPartition(saved.topic, saved.partition), set())
+                records.update(_records_in(node.disk.mount().read_bytes(saved.path)))
         return found
 
     # Reading
@@ -261,6 +283,17 @@ class Region:
             )
 
         return await self.retried(f"the offsets of {partition}", attempt)
+
+    async def records_on_disk(self, partition: TopicPartition) -> list[StoredRecord]:
+        """The leader's local records below the high watermark. Unlike `read`, this accepts a log that ends in a gap."""
+        end_offset = (await self.ends(partition))[2]
+        filesystem = self.nodes[self.image.topics.partition(*partition).leader - 1].disk.mount()
+        directory = f"{LOG_DIRECTORY}/{partition}"
+        segments = [filesystem.read_bytes(f"{directory}/{name}") for name in filesystem.list_names(directory) if name.endswith(".log")]
+        return sorted(record for segment in segments for record in _records_in(segment) if record.offset < end_offset)
+
+    def has_accepted_gap(self, partition: TopicPartition) -> bool:
+        return any(node.disk.mount().exists(f"{LOG_DIRECTORY}/{partition}/{accepted_gaps.MARKER}") for node in self.nodes)
 
     def _is_compacted(self, partition: TopicPartition) -> bool:
         return self.image.configs.of_topic(partition.topic).get("cleanup.policy") == "compact"

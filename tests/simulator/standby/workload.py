@@ -14,14 +14,12 @@ from typing import Final, NamedTuple
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin import Admin
-from odradek.client.admin.core.config_calls import Resource
 from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.errors import BrokerError, ClientError, NoBrokersAvailable
 from odradek.client.producer.producer import Producer
-from odradek.config.resource_type import CLUSTER_DEFAULT, ResourceType
 from tests.simulator.machine.world import World
-from tests.simulator.standby.region import Region
+from tests.simulator.standby.region import Region, StoredRecord
 from tests.simulator.tiered_storage import TOPIC_SETTINGS
 
 ORDERS: Final = (TopicPartition("orders", 0), TopicPartition("orders", 1))
@@ -62,6 +60,10 @@ class Step(NamedTuple):
         """The key of an earlier step, if this step is a tombstone."""
         return Step(self.number - 12).key if self.partition == STATE and self.number % 10 == 2 else None
 
+    @property
+    def written_key(self) -> str:
+        return self.deleted_key or self.key
+
 
 def state_after(steps_count: int) -> dict[str, int]:
     """The step that each key of `state` has after so many steps."""
@@ -84,6 +86,10 @@ class Acknowledged(NamedTuple):
     value: str | None
     offset: int
     at_ms: int
+
+    @property
+    def record(self) -> StoredRecord:
+        return StoredRecord(self.offset, self.step.written_key, self.value)
 
 
 class Aborted(Exception):
@@ -138,8 +144,7 @@ class Workload:
                 step = Step(self._first_step)
                 while not self.is_chain_over:
                     value = None if step.deleted_key is not None else f"{step.number}@{self._era}"
-                    key = step.deleted_key or step.key
-                    written = await producer.send(step.partition.topic, value, key=key, partition=step.partition.partition)
+                    written = await producer.send(step.partition.topic, value, key=step.written_key, partition=step.partition.partition)
                     self.steps.append(Acknowledged(step, value, written.offset, self._world.around.clock.now_ms()))
                     step = Step(step.number + 1)
                     await self._pause(rng, self._pause_ms_max)
@@ -224,15 +229,6 @@ async def create_topics(region: Region, *, is_tiered: bool) -> None:
         "purged": NewTopic(1, settings=SMALL_SEGMENTS),
     }
     await create_all(region, topics | {"debits": NewTopic(1), "credits": NewTopic(1)})
-
-
-async def create_settings(region: Region) -> None:
-    """Add a user, a quota and a dynamic default, which no switch may change."""
-    async with region.admin() as admin:
-        await admin.users.set_password("anna", "secret")
-        (await admin.quotas.alter({(("user", "anna"),): {"producer_byte_rate": 1e9}})).all()
-        (await admin.settings.alter({Resource(ResourceType.BROKER, CLUSTER_DEFAULT): {"message.max.bytes": "2000000"}})).all()
-    await region.until_applied()
 
 
 async def create_all(region: Region, topics: dict[str, NewTopic]) -> None:

@@ -14,15 +14,18 @@ from odradek.broker.standby.holds import Holds
 from odradek.broker.standby.roles import ReplicaRoles
 from odradek.metadata.standby_offsets import EMPTY_POINT
 from odradek.metadata.standby_state import standby_state
-from odradek.standby import inherited_defaults, rejoin
+from odradek.protocol.internal_records.metadata import RemoveAccessControlEntryRecord, RemoveUserScramCredentialRecord
+from odradek.standby import inherited_defaults, rejoin, separate_users
 from odradek.standby.candidates import Candidate
 from odradek.standby.follower import Follower
 from tests.simulator.standby import checks
+from tests.simulator.standby.incidents import Incident
 from tests.simulator.standby.simulation import StandbyPlan, Switch, simulate_standby
 from tests.system.simulation.planted_moments import Plant, Scenario
 
 OUTAGE = StandbyPlan(pause_ms_max=40)
 SEPARATION = StandbyPlan(pause_ms_max=40, switches=(Switch.SEPARATION,))
+PLANNED = replace(OUTAGE, switches=(Switch.PLANNED,))
 OLD_POINT = replace(OUTAGE, settings={"odradek.standby.point.interval.ms": "3000"})
 # A client commits several records while a request travels between two brokers.
 FAST_CLIENTS = StandbyPlan(
@@ -162,12 +165,97 @@ def static_defaults_become_dynamic() -> AbstractContextManager[object]:
     return patch.object(inherited_defaults, "value_changes", lambda *_: [])
 
 
+def _saving_skips(is_skipped) -> AbstractContextManager[object]:
+    save_from = copies.save_from
+
+    async def save_the_others(parts, partition, first_offset):
+        if not is_skipped(standby_state(parts.image), partition):
+            await save_from(parts, partition, first_offset)
+
+    return patch.object(copies, "save_from", save_the_others)
+
+
+@contextmanager
+def rejoin_does_not_save_compacted_logs() -> Iterator[None]:
+    skipping = _saving_skips(lambda state, partition: state.is_saving and partition.log.configuration.is_compacted)
+    with skipping, standby_truncates_without_saving():
+        yield
+
+
+def promotion_does_not_save_compacted_logs() -> AbstractContextManager[object]:
+    return _saving_skips(lambda state, partition: not state.is_saving and partition.log.configuration.is_compacted)
+
+
+def rejoin_after_a_power_loss_saves_nothing() -> AbstractContextManager[object]:
+    return rejoin_saves_nothing()
+
+
+def standby_truncates_without_saving() -> AbstractContextManager[object]:
+    return patch.object(partition_copy, "save_from", _do_nothing)
+
+
+async def _do_nothing(*_, **__) -> None:
+    return
+
+
+def _without_records(function_name: str, record_type: type) -> AbstractContextManager[object]:
+    records_of = getattr(separate_users, function_name)
+
+    def filtered(*arguments):
+        return [record for record in records_of(*arguments) if not isinstance(record, record_type)]
+
+    return patch.object(separate_users, function_name, filtered)
+
+
+def standby_keeps_deleted_acls() -> AbstractContextManager[object]:
+    return _without_records("acl_records", RemoveAccessControlEntryRecord)
+
+
+def standby_keeps_deleted_users() -> AbstractContextManager[object]:
+    return _without_records("user_records", RemoveUserScramCredentialRecord)
+
+
+def promoted_cluster_reports_its_transaction_log_as_empty() -> AbstractContextManager[object]:
+    topics_of = snapshots.topics_of
+
+    def with_empty_log(image, readings):
+        topics = topics_of(image, readings)
+        if standby_state(image).generation:
+            topic_id = image.topics.by_name["__transaction_state"].id
+            topics[topic_id] = topics[topic_id]._replace(partitions=[EMPTY_POINT])
+        return topics
+
+    return patch.object(snapshots, "topics_of", with_empty_log)
+
+
+def second_standby_ignores_the_promotion() -> AbstractContextManager[object]:
+    return patch.object(RoleDriver, "_follow_promoted_sibling", _do_nothing)
+
+
+def full_standby_frees_nothing() -> AbstractContextManager[object]:
+    return patch.object(Follower, "space_records", lambda *_, **__: [])
+
+
+def lease_is_renewed_only_after_a_complete_snapshot() -> AbstractContextManager[object]:
+    renew_lease = RoleDriver._renew_lease
+
+    async def unless_failed(self, **arguments):
+        if "is_urgent" in arguments:
+            await renew_lease(self, **arguments)
+
+    return patch.object(RoleDriver, "_renew_lease", unless_failed)
+
+
+def restored_predecessor_is_not_watched() -> AbstractContextManager[object]:
+    return patch.object(RoleDriver, "_watch_predecessor", _do_nothing)
+
+
 # The guarantee that each bug breaks, and a plan in which that shows soon.
 BROKEN_BY: Mapping[Plant, tuple[str, StandbyPlan]] = {
     high_watermarks_are_not_held: (checks.CAUSALITY, FAST_CLIENTS),
     one_side_of_the_transfers_is_read_earlier: (checks.WHOLE_TRANSACTIONS, OUTAGE),
     results_are_read_earlier_than_their_offsets: (checks.OFFSETS_MATCH, OUTAGE),
-    planned_switch_does_not_stop_the_writes: (checks.NO_LOSS, replace(OUTAGE, switches=(Switch.PLANNED,))),
+    planned_switch_does_not_stop_the_writes: (checks.NO_LOSS, PLANNED),
     point_is_dated_when_it_is_recorded: (checks.POINT_AGE, OUTAGE),
     standby_serves_records_beyond_its_point: (checks.NOTHING_BEYOND, OUTAGE),
     standby_compacts_beyond_its_point: (checks.WHOLE_STATE, OLD_POINT),
@@ -175,5 +263,19 @@ BROKEN_BY: Mapping[Plant, tuple[str, StandbyPlan]] = {
     rejoin_saves_nothing: (checks.DIVERGENT_SAVED, SEPARATION),
     promotion_saves_nothing: (checks.COPIED_SAVED, OLD_POINT),
     static_defaults_become_dynamic: (checks.ONLY_ROLE_CHANGES, OUTAGE),
+    rejoin_does_not_save_compacted_logs: (checks.DIVERGENT_SAVED, SEPARATION),
+    promotion_does_not_save_compacted_logs: (checks.COPIED_SAVED, OLD_POINT),
+    rejoin_after_a_power_loss_saves_nothing: (checks.DIVERGENT_SAVED, replace(OLD_POINT, power_loss_ratio=1)),
+    standby_truncates_without_saving: (checks.LOST_SAVED, replace(PLANNED, ends_with_power_loss=True)),
+    standby_keeps_deleted_acls: (checks.SAME_CONTENTS, replace(SEPARATION, is_secured=True)),
+    standby_keeps_deleted_users: (checks.ROTATION_COVERS, replace(OUTAGE, is_secured=True, incidents=(Incident.ROTATION,))),
+    promoted_cluster_reports_its_transaction_log_as_empty: (checks.SAME_CONTENTS, PLANNED),
+    second_standby_ignores_the_promotion: (checks.SECOND_FOLLOWS, replace(PLANNED, has_second_standby=True)),
+    full_standby_frees_nothing: (checks.RECOVERS, replace(OUTAGE, incidents=(Incident.FULL_DISK,))),
+    lease_is_renewed_only_after_a_complete_snapshot: (
+        checks.LEASE_LASTS,
+        replace(OUTAGE, sizes=(3, 1), incidents=(Incident.OFFLINE_PARTITION,)),
+    ),
+    restored_predecessor_is_not_watched: (checks.BOTH_REPORT, replace(PLANNED, restored_era=1)),
 }
 PLANTED_STANDBY_BUGS: Mapping[Plant, Scenario] = {plant: partial(simulate_standby, plan=plan) for plant, (_, plan) in BROKEN_BY.items()}

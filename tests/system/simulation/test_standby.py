@@ -3,6 +3,7 @@
 import pytest
 
 from tests.sampling import random_seed
+from tests.simulator.standby.incidents import Incident
 from tests.simulator.standby.simulation import StandbyPlan, Switch, simulate_standby
 from tests.system.simulation.planted_standby_bugs import BROKEN_BY
 
@@ -14,6 +15,26 @@ def test_promoted_standby_is_consistent_and_its_primary_rejoins(switch):
     outcome = simulate_standby(1, StandbyPlan(switches=(switch,)))
 
     assert outcome.failure is None, outcome.scenario()
+
+
+@pytest.mark.sampled(one_in=3)
+@pytest.mark.parametrize(
+    ("event", "plan"),
+    [
+        (Incident.FULL_DISK.value, StandbyPlan(incidents=(Incident.FULL_DISK,))),
+        (Incident.OFFLINE_PARTITION.value, StandbyPlan(sizes=(3, 1), incidents=(Incident.OFFLINE_PARTITION,))),
+        (Incident.ROTATION.value, StandbyPlan(is_secured=True, incidents=(Incident.ROTATION,))),
+        ("second standbys that followed", StandbyPlan(is_secured=True, has_second_standby=True)),
+        ("reports of two primaries", StandbyPlan(switches=(Switch.PLANNED,), restored_era=1)),
+        ("repeated failbacks", StandbyPlan(switches=(Switch.PLANNED, Switch.OUTAGE, Switch.SEPARATION, Switch.PLANNED))),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "",
+)
+def test_scenario_reaches_each_event(event, plan):
+    outcome = simulate_standby(1, plan)
+
+    assert outcome.failure is None, outcome.scenario()
+    assert outcome.counts[event] == 1
 
 
 @pytest.mark.parametrize("number", range(2))
