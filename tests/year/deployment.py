@@ -189,7 +189,7 @@ class Deployment:
         command = [sys.executable, *map(str, arguments)]
         with (self.directory / f"{name}.log").open("a") as log:
             self._children[name] = subprocess.Popen(
-                command, cwd=self.disk, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log, process_group=0
+                command, cwd=self.disk, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
             )
 
     # Waiting
@@ -262,7 +262,8 @@ class Deployment:
         while True:
             try:
                 return self._execute(statement)
-            except psycopg.errors.SystemError as error:
+            except psycopg.DatabaseError as error:
+                # The last release has no SQLSTATE for this.
                 if "did not answer in time" not in str(error) or self._sql_timeout_count == SQL_TIMEOUTS_MAX:
                     raise
                 self._sql_timeout_count += 1
