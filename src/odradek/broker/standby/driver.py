@@ -361,7 +361,7 @@ class RoleDriver:
             due_ms = clock.monotonic_ms() + int(1000 * WATCH_INTERVAL_S)
             links, successors = self._sibling_links, {}
             for sibling_id, fork in (await self._siblings.forks(links)).items():
-                if fork is not None and fork["has_taken_over"] and siblings.is_promoted_sibling(self._parts.image, fork):
+                if fork is not None and fork.get("has_taken_over") and siblings.is_promoted_sibling(self._parts.image, fork):
                     successors[sibling_id] = fork
                 await self._note_sibling(sibling_id, accepts_writes=sibling_id in successors)
             # An operator has to choose between two promoted siblings.
