@@ -71,6 +71,7 @@ def validate_batch(
     opened_bytes_max: int = OPENED_BYTES_MAX,
     *,
     position: int = 0,
+    set_back_ms: int = 0,
     pause: Callable[[], None] = do_not_pause,
     key_ids: SchemaIds | None = None,
     value_ids: SchemaIds | None = None,
@@ -78,6 +79,9 @@ def validate_batch(
     """Validate every record of a batch that `check_batch` has accepted, and convert the batch to the topic's format.
 
     A large batch is scanned in chunks, with a call to `pause` between them. `key_ids` and `value_ids` receive the schema ids.
+
+    `set_back_ms` is how far `now_ms` is below the clock's highest reading. A timestamp that was valid then stays valid, because
+    applications and mirrors pass the timestamps of their input on to their output.
     """
     header = parse_header(data, position)
     codec = _codec_of(header, rules)
@@ -104,7 +108,7 @@ def validate_batch(
     if header.is_log_append_time():
         for record in records:
             record.timestamp = header.max_timestamp
-    refusal = _error_in(records, header, rules, now_ms)
+    refusal = _error_in(records, header, rules, now_ms, set_back_ms)
     if refusal is not None:
         return refusal
     for ids in filter(None, (key_ids, value_ids)):
@@ -144,8 +148,10 @@ def _survey(
     return survey
 
 
-def _error_in(records: Sequence[Record], header: BatchHeader, rules: ProduceRules, now_ms: int) -> ValidationResult | None:
-    reason_of_timestamp = _timestamp_check(header, rules, now_ms)
+def _error_in(
+    records: Sequence[Record], header: BatchHeader, rules: ProduceRules, now_ms: int, set_back_ms: int
+) -> ValidationResult | None:
+    reason_of_timestamp = _timestamp_check(header, rules, now_ms, set_back_ms)
     record_errors: list[RecordError] = []
     has_wrong_timestamp = False
     for index, record in enumerate(records):
@@ -168,11 +174,11 @@ def _error_in(records: Sequence[Record], header: BatchHeader, rules: ProduceRule
     return ValidationResult(code, message=message, record_errors=tuple(record_errors))
 
 
-def _timestamp_check(header: BatchHeader, rules: ProduceRules, now_ms: int) -> Callable[[int], str]:
+def _timestamp_check(header: BatchHeader, rules: ProduceRules, now_ms: int, set_back_ms: int) -> Callable[[int], str]:
     """Return a function that maps a timestamp to the reason for rejecting it, or to an empty string."""
     append_time_reason = "a producer must not set the timestamp type to LogAppendTime" if header.is_log_append_time() else ""
     earliest_ms = now_ms - rules.timestamp_before_max_ms
-    latest_ms = now_ms + rules.timestamp_after_max_ms
+    latest_ms = now_ms + set_back_ms + rules.timestamp_after_max_ms
 
     def reason(timestamp: int) -> str:
         # As in Kafka, the header's timestamp type is checked only when there is no timestamp to check.

@@ -174,6 +174,28 @@ def test_refusals_are_those_of_kafka(sent: Callable[[], bytes], code: ErrorCode,
     run(scenario)
 
 
+@pytest.mark.parametrize("topic", [PLAIN, CONVERTED])
+@pytest.mark.parametrize("trusts_producers", [False, True])
+def test_timestamp_that_was_valid_stays_valid_after_the_clock_is_set_back(topic: str, trusts_producers: bool) -> None:
+    """An at-least-once aggregation would otherwise return to its last commit, and count its input twice."""
+    hour_ms = 3_600_000
+
+    async def scenario(bench: Bench) -> None:
+        async def error_code(timestamp_ms: int) -> int:
+            connection = bench.connect()
+            send(connection, [(topic, encode_batch([Record(0, timestamp_ms, None, b"a")], compression=Codec.LZ4))])
+            await bench.convert()
+            return responses(connection)[0].error_code
+
+        before_step_ms = bench.node.clock.now_ms()
+        assert await error_code(before_step_ms) == ErrorCode.NONE
+        bench.node.clock.set_wall_clock(before_step_ms - 3 * hour_ms)
+        assert await error_code(before_step_ms + hour_ms) == ErrorCode.NONE
+        assert await error_code(before_step_ms + hour_ms + 1) == ErrorCode.INVALID_TIMESTAMP
+
+    run(scenario, trusts_producers=trusts_producers)
+
+
 def damaged(good: bytes) -> bytes:
     """`good` with a body that is none, and the checksum that belongs to it."""
     buffer = bytearray(good)

@@ -79,12 +79,13 @@ class Conversions:
         """
         works: list[Work] = []
         pool = self.inline.pool
+        set_back_ms = max(int(self.inline.highest_now_ms) - now_ms, 0)
         for part in frame.parts:
             if not part.is_to_look_into:
                 continue
             assert part.header is not None, "the header was already checked"
             rules: ProduceRules = part.partition.produce_rules
-            work = Work(part, data, rules, now_ms, self._opened_bytes_max)
+            work = Work(part, data, rules, now_ms, set_back_ms, self._opened_bytes_max)
             if is_prompt(part.header, rules) and not self.inline.is_for_worker(frame, part.header):
                 work.run(do_not_pause)
             elif not self._is_quickly_done(work, part.header, rules, now_ms):
@@ -134,14 +135,15 @@ def is_quick(header: BatchHeader, rules: ProduceRules) -> bool:
 class Work:
     """The validation and conversion of one partition's batch."""
 
-    __slots__ = ("_data", "_now_ms", "_opened_bytes_max", "_part", "_rules")
+    __slots__ = ("_data", "_now_ms", "_opened_bytes_max", "_part", "_rules", "_set_back_ms")
 
-    def __init__(self, part: ProducedPart, data: bytes, rules: ProduceRules, now_ms: int, opened_bytes_max: int) -> None:
+    def __init__(self, part: ProducedPart, data: bytes, rules: ProduceRules, now_ms: int, set_back_ms: int, opened_bytes_max: int) -> None:
         self._opened_bytes_max = opened_bytes_max
         self._part = part
         self._data = data
         self._rules = rules
         self._now_ms = now_ms
+        self._set_back_ms = set_back_ms
 
     def run(self, pause: Callable[[], None]) -> None:
         """Store the outcome in the part, which nothing else accesses meanwhile."""
@@ -183,6 +185,7 @@ class Work:
             self._now_ms,
             opened_bytes_max,
             position=part.start,
+            set_back_ms=self._set_back_ms,
             pause=pause,
             key_ids=part.key_ids,
             value_ids=part.value_ids,

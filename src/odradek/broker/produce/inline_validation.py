@@ -40,19 +40,23 @@ UNLOCKED_BYTES_MIN: Final[i64] = 2 << 10
 class InlineValidation:
     """With `trusts_producers`, records are validated only where the topic or the batch header requires it."""
 
-    __slots__ = ("_bytes_left", "_survey", "_trusts_producers", "pool")
+    __slots__ = ("_bytes_left", "_survey", "_trusts_producers", "highest_now_ms", "pool")
 
     def __init__(self, pool: WorkerPool, *, trusts_producers: bool) -> None:
         self.pool = pool
         self._trusts_producers = trusts_producers
         self._survey = RecordSurvey()
         self._bytes_left: i64 = TURN_BYTES_MAX
+        # The latest time at which a batch has arrived. It is ahead of the clock if that was set back.
+        self.highest_now_ms: i64 = 0
 
     def start_turn(self) -> None:
         self._bytes_left = TURN_BYTES_MAX
 
     def accepts(self, frame: ProduceFrame, part: ProducedPart, header: BatchHeader, data: bytes, rules: ProduceRules, now_ms: i64) -> bool:
         """Whether the batch of `part` can be appended. A batch with a corrected header becomes the part's outcome."""
+        if now_ms > self.highest_now_ms:
+            self.highest_now_ms = now_ms
         if self._trusts_producers and not needs_looking_into(
             header, rules.is_every_record_checked, rules.target_codec, rules.timestamp_latest_ms(now_ms), rules.is_log_append_time
         ):
