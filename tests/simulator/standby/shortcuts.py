@@ -7,6 +7,7 @@ from contextlib import ExitStack, contextmanager
 from unittest.mock import patch
 
 from odradek.broker.standby.copies import Copies
+from odradek.broker.standby.holds import Holds, _is_led, _reading_of
 from odradek.broker.standby.roles import ReplicaRoles
 from odradek.metadata.standby_offsets import EMPTY_POINT, point_records, recorded_point
 from odradek.metadata.standby_state import is_local_topic, standby_state
@@ -44,6 +45,7 @@ def compared_shortcuts() -> Iterator[list[str]]:
 
     with ExitStack() as stack:
         stack.enter_context(compare(Copies, "report", report))
+        stack.enter_context(compare(Holds, "read", _readings))
         stack.enter_context(compare(PointDifferences, "is_copied", _is_copied))
         stack.enter_context(compare(PointDifferences, "lag", _lag))
         stack.enter_context(compare(PointDifferences, "replacing_records", _replacing_records))
@@ -54,6 +56,10 @@ def compared_shortcuts() -> Iterator[list[str]]:
 def _decisive_columns(rows):
     """Only a rejoin reads the active segment's offset, and its reports are complete. A segment can roll without an append."""
     return {(row[0], row[1]): (row[2], ReplicaProgress(*row[3:])._replace(active_segment_offset=0)) for row in rows}
+
+
+def _readings(result, holds):
+    return result, [_reading_of(partition) for partition in holds._partitions if _is_led(partition)]
 
 
 def _is_copied(result, _, image, progress, snapshot):

@@ -28,7 +28,8 @@ from odradek.standby.snapshot import PartitionKey
 RESPONSE_BYTES_MAX: Final = 16 << 20
 # A slow link gets smaller responses, down to this size, so that they arrive within the timeout.
 RESPONSE_BYTES_MIN: Final = 256 << 10
-WAIT_MS: Final = 250
+# As for a follower. Each empty response costs the primary a request.
+WAIT_MS: Final = 500
 TIMEOUT_S: Final = 15.0
 # A standby that has caught up sends at most one request in this time, which spares the primary a fetch for every write.
 INTERVAL_MS_MIN: Final = 25

@@ -2,6 +2,8 @@
 
 A record can depend on another only after that one was committed. If no broker commits anything between its own reading and the last
 broker's, the readings together are the committed logs at one instant. Appends and replication continue during a hold.
+
+Each reading compares every log's offsets with its last ones, and relies on no notification. An unchanged partition keeps its `Reading`.
 """
 
 from __future__ import annotations
@@ -28,24 +30,33 @@ class Holds:
         self._held: list[Partition] = []
         self._readings: list[Reading] = []
         self._timer: asyncio.TimerHandle | None = None
+        # The partitions that this broker led at the last reading.
+        self._latest: dict[Partition, Reading] = {}
 
     def check_ready(self) -> None:
         """Raises RequestRefused if a hold would be in vain."""
-        for partition in self._led():
+        for partition in filter(_is_led, self._partitions):
             _require_known_end(partition)
 
     def read(self) -> list[Reading]:
         """The offsets of the partitions that this broker leads. Raises RequestRefused if one has an outdated high watermark."""
-        return [_reading_of(partition) for partition in self._led()]
+        before, latest = self._latest, {}
+        for partition in self._partitions:
+            reading = before.get(partition)
+            if reading is not None and _is_current(reading, partition):
+                latest[partition] = reading
+            elif _is_led(partition):
+                latest[partition] = _reading_of(partition)
+        self._latest = latest
+        return list(latest.values())
 
     def hold(self, hold_id: str, limit_ms: int) -> None:
         """Read the offsets, and keep them unchanged until `release` or for `limit_ms`. Raises RequestRefused if that is not possible."""
         if self._hold_id is not None:
             raise RequestRefused(ErrorCode.LEADER_NOT_AVAILABLE, "Another snapshot is in progress.")
-        led = self._led()
-        self._readings = [_reading_of(partition) for partition in led]
-        self._hold_id, self._held = hold_id, led
-        for partition in led:
+        self._readings = self.read()
+        self._hold_id, self._held = hold_id, list(self._latest)
+        for partition in self._held:
             partition.is_held = True
         self._timer = asyncio.get_running_loop().call_later(limit_ms / 1000, self._end)
 
@@ -63,14 +74,29 @@ class Holds:
         held = self._held
         self._hold_id, self._held, self._readings, self._timer = None, [], [], None
         for partition in held:
-            partition.release_high_watermark()
+            if partition.log.high_watermark < partition.log.staged_end_offset:
+                partition.release_high_watermark()
+            else:
+                partition.is_held = False
 
-    def _led(self) -> list[Partition]:
-        return [
-            partition
-            for partition in self._partitions
-            if partition.refusal(-1, is_leader_required=True) is NO_ERROR and not is_local_topic(partition.topic)
-        ]
+
+def _is_led(partition: Partition) -> bool:
+    return partition.refusal(-1, is_leader_required=True) is NO_ERROR and not is_local_topic(partition.topic)
+
+
+def _is_current(reading: Reading, partition: Partition) -> bool:
+    """Within a leader epoch, the same high watermark implies the same last record."""
+    log = partition.log
+    start_offset, stable_offset, end_offset, _ = reading.point
+    return (
+        end_offset == log.high_watermark
+        and start_offset == log.log_start_offset
+        and stable_offset == log.last_stable_offset
+        and reading.leader_epoch == partition.leader_epoch
+        and reading.is_compacted == log.configuration.is_compacted
+        and partition.is_leader
+        and not (log.is_offline or partition.is_read_only or reading.is_final)
+    )
 
 
 def _require_known_end(partition: Partition) -> None:

@@ -1,14 +1,16 @@
 """Takes a snapshot of a primary, on the broker that its standby has queried.
 
-The other leaders hold their high watermarks, this broker reads its own, and the holds are released. Then a round trip to the controller
-shows whether those brokers were still the leaders. Any failure only fails the query, which the standby repeats.
+The other leaders hold their high watermarks, this broker reads its own, and the holds are released. Then the committed metadata shows
+whether those brokers were still the leaders. Any failure only fails the query, which the standby repeats.
+
+A snapshot delays the primary's clients, so it normally takes two round trips to each other leader, and writes nothing.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from typing import Final, cast, final
+from typing import Final, NamedTuple, cast, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
@@ -19,18 +21,29 @@ from odradek.config.broker.own_settings import STANDBY_HOLD_MAX_MS, STANDBY_LEAS
 from odradek.config.topic.followed_defaults import followed_defaults
 from odradek.metadata import standby_state as stored
 from odradek.metadata.image import MetadataImage
+from odradek.metadata.partition_registration import NO_LEADER
 from odradek.metadata.standby_offsets import leases_of
 from odradek.metadata.standby_state import history_generation, standby_state
+from odradek.metadata.topics import TopicsImage
 from odradek.protocol import standby
 from odradek.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsResponse
 from odradek.protocol.standby import Json
 from odradek.standby import inherited_defaults, separate_users
-from odradek.standby.readings import Reading, offline_readings, topics_of
+from odradek.standby.quorum_views import QuorumView, committed_end
+from odradek.standby.readings import Reading, decode_readings, encode_readings, offline_readings, topics_of
 from odradek.standby.snapshot import EncodedMetadata, TopicSnapshot, copied_partitions, encode_metadata, encode_topics, partition_names
 
 FIRST_HOLD_MS: Final = 10
 # One for each standby that a primary can have.
 REMEMBERED_MAX: Final = 8
+
+
+class _Instant(NamedTuple):
+    """The readings of one instant, each broker's switch number, and the brokers' Raft states after that instant."""
+
+    readings: list[Reading]
+    switch_numbers: set[int]
+    views: list[QuorumView]
 
 
 @final
@@ -45,6 +58,13 @@ class Snapshots:
         # The id and the topics of the last snapshot for each standby, by cluster id, oldest first.
         self._sent: dict[str, tuple[str, dict[Uuid, TopicSnapshot]]] = {}
         self._sent_count = 0
+        # The id of the last hold, and its readings: those that this broker has sent, and those that it has received from each other one.
+        self._released: tuple[str, list[Reading]] = ("", [])
+        self._received: tuple[str, dict[int, list[Reading]]] = ("", {})
+        # The other leaders, if they all took part in the last snapshot.
+        self._responsive: list[int] = []
+        # The topics for which `_leaders` was computed, and its result.
+        self._known_leaders: tuple[TopicsImage, set[int]] | None = None
 
     def prepare(self) -> Json:
         self._holds.check_ready()
@@ -58,14 +78,18 @@ class Snapshots:
         readings = self._holds.release(str(query["id"]))
         # The responses that the hold has delayed leave first.
         await asyncio.sleep(0)
-        return {"readings": None if readings is None else [reading.to_json() for reading in readings]}
+        if readings is None:
+            return {"readings": None}
+        last_id, last_readings = self._released
+        self._released = (str(query["id"]), readings)
+        return {**encode_readings(readings, last_readings if query.get("since") == last_id else None), "quorum": self._view().to_json()}
 
     async def take(self, query: Json) -> Json:
         """Raises RequestRefused with the reason why there is no snapshot now."""
         self._require_primary(query)
         allows_offline = bool(query.get("allow_offline"))
-        readings, switch_numbers = await self._read_all(allows_offline=allows_offline)
-        await self._sync()
+        readings, switch_numbers, views = await self._read_all(allows_offline=allows_offline)
+        await self._sync(views)
         self._require_primary(query)
         image = self._parts.image
         offline = offline_readings(image) if allows_offline else []
@@ -112,33 +136,54 @@ class Snapshots:
         if query["cluster_id"] == self._parts.cluster_id:
             raise RequestRefused(ErrorCode.POLICY_VIOLATION, "It has the standby's cluster id. Format the standby with another one.")
 
-    async def _read_all(self, *, allows_offline: bool) -> tuple[list[Reading], set[int]]:
-        """Return the readings of one instant, and each broker's `_switch_number`."""
+    async def _read_all(self, *, allows_offline: bool) -> _Instant:
         image = self._parts.image
-        registrations = copied_partitions(image)
-        offline = [key for key, registration in registrations.items() if not registration.has_leader]
-        if offline and not allows_offline:
+        leaders = self._leaders(image)
+        if NO_LEADER in leaders and not allows_offline:
+            offline = [key for key, registration in copied_partitions(image).items() if not registration.has_leader]
             raise RequestRefused(ErrorCode.LEADER_NOT_AVAILABLE, f"No broker leads {partition_names(image, offline)}.")
-        others = sorted({registration.leader for registration in registrations.values() if registration.has_leader} - {self._parts.node_id})
+        others = sorted(leaders - {NO_LEADER, self._parts.node_id})
         if not others:
-            return self._holds.read(), {self._switch_number}
-        # This opens the connections, and keeps a broker that is down from causing a hold on the others.
-        self._holds.check_ready()
-        await self._query_all(others, {"op": standby.PREPARE})
+            return _Instant(self._holds.read(), {self._switch_number}, [self._view()])
+        responsive, self._responsive = self._responsive, []
+        if responsive != others:
+            # This opens the connections, and keeps a broker that stays down from causing further holds on the others.
+            self._holds.check_ready()
+            await self._query_all(others, {"op": standby.PREPARE})
         hold_id = f"{self._parts.node_id}.{self._parts.rng.getrandbits(64)}"
+        last_id, last_readings = self._received
         try:
             holders = await self._query_all(others, {"op": standby.HOLD, "id": hold_id, "limit_ms": self._limit_ms})
             readings, switch_numbers = self._holds.read(), {self._switch_number}
         finally:
-            reports = await self._query_all(others, {"op": standby.RELEASE, "id": hold_id})
+            since = {"since": last_id} if last_readings.keys() >= set(others) else {}
+            reports = await self._query_all(others, {"op": standby.RELEASE, "id": hold_id, **since})
         if any(report["readings"] is None for report in reports):
             expired_ms = self._limit_ms
             self._limit_ms = min(2 * expired_ms, self._parts.configuration[STANDBY_HOLD_MAX_MS])
             reason = f"Its brokers did not all respond within {expired_ms} ms (odradek.standby.hold.max.ms)."
             raise RequestRefused(ErrorCode.LEADER_NOT_AVAILABLE, reason)
         self._limit_ms = max(FIRST_HOLD_MS, self._limit_ms * 9 // 10)
-        readings += [Reading.from_json(row) for report in reports for row in report["readings"]]
-        return readings, switch_numbers | {holder["switch"] for holder in holders}
+        received = {}
+        for broker_id, report in zip(others, reports, strict=True):
+            received[broker_id] = decode_readings(report, last_readings.get(broker_id, []))
+            readings += received[broker_id]
+        self._received, self._responsive = (hold_id, received), others
+        # A broker of 0.6.0 reports no Raft state.
+        views = [self._view(), *(QuorumView.from_json(report["quorum"]) for report in reports if "quorum" in report)]
+        return _Instant(readings, switch_numbers | {holder["switch"] for holder in holders}, views)
+
+    def _leaders(self, image: MetadataImage) -> set[int]:
+        """The leaders of the copied partitions, with NO_LEADER if one is offline."""
+        if self._known_leaders is None or self._known_leaders[0] is not image.topics:
+            self._known_leaders = (image.topics, {registration.leader for registration in copied_partitions(image).values()})
+        return self._known_leaders[1]
+
+    def _view(self) -> QuorumView:
+        node = self._parts.controller.raft.node
+        if node.high_watermark is None:
+            return QuorumView(node.key, node.epoch)
+        return QuorumView(node.key, node.epoch, node.high_watermark, tuple(voter.key for voter in node.voters.by_node_id.values()))
 
     async def _query_all(self, broker_ids: list[int], query: Json) -> list[Json]:
         results = await asyncio.gather(*(self._parts.query_broker(broker_id, query) for broker_id in broker_ids), return_exceptions=True)
@@ -151,11 +196,15 @@ class Snapshots:
             reports.append(result)
         return reports
 
-    async def _sync(self) -> None:
-        """Return once this broker has applied all metadata that was committed before the call."""
+    async def _sync(self, views: list[QuorumView]) -> None:
+        """Return once this broker has applied all metadata that was committed before the views were taken."""
         controller = self._parts.controller
         if controller.is_active and controller.raft.node.is_whole_quorum:
             return
+        end_offset = committed_end(views)
+        if end_offset is not None and self._parts.image.offset + 1 >= end_offset:
+            return
+        # The controller commits an empty record, which every voter has to flush.
         request = standby.command_request({"op": standby.SYNC})
         response = await self._parts.link.decide(request, request.VERSION_MAX)
         await self._parts.wait_for_metadata(standby.command_offset(cast(IncrementalAlterConfigsResponse, response)))
