@@ -282,7 +282,11 @@ class StandbyCommands:
         leases = leases_of(self.image)
         if standby_id not in leases and len(leases) >= STANDBYS_MAX:
             raise _rejected(f"The primary already has {STANDBYS_MAX} standbys. Remove one with `odradek standby remove`.")
-        lease = leases.get(standby_id, Lease("", 0))._replace(id=str(command["lease"])[:CLUSTER_ID_LENGTH_MAX], renewed_ms=self.now_ms)
+        present = leases.get(standby_id, Lease("", 0))
+        # A late command from before a restart must not replace the lease that the standby now has. One of 0.6.0 has no `replaces`.
+        if present.id not in (command.get("replaces", present.id), command["lease"]):
+            raise _rejected("The standby's lease has changed since it sent this request.")
+        lease = present._replace(id=str(command["lease"])[:CLUSTER_ID_LENGTH_MAX], renewed_ms=self.now_ms)
         records = [lease.record(standby_id), *lease_offset_records(self.image, standby_id, {})]
         return [*records, *self._servers_records(standby_id, command), *self._forgetting_sibling(standby_id)]
 

@@ -296,7 +296,7 @@ class RoleDriver:
             self._log_halt()
         lease_id = follower.lease_to_request(self._parts.image, snapshot, requested_ms)
         if lease_id is not None:
-            await self._command(standby.ATTACH, snapshot.cluster_id, lease=lease_id, servers=self._own_servers)
+            await self._command(standby.ATTACH, snapshot.cluster_id, lease=lease_id, replaces=snapshot.lease_id, servers=self._own_servers)
             await self._commit(lambda image: follower.on_lease(image, snapshot, lease_id))
             log.info("following the primary", extra={"primary": snapshot.cluster_id})
             return
