@@ -14,7 +14,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.base.json_value import JsonObject, JsonValue
 from odradek.changes.copy_config import COPY_ID
 from odradek.client.admin.admin import Admin
-from odradek.client.consumer.core.offsets import OffsetAndMetadata
+from odradek.client.admin.core.offset_calls import Committed
 from odradek.client.errors import ClientError, Refused
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.core.configs import TargetState
@@ -168,7 +168,7 @@ class ConnectorOffsets:
         """The offsets that the user has chosen must not expire while the sink stays stopped."""
         if not offsets:
             return
-        chosen = {partition: OffsetAndMetadata(offset) for partition, offset in offsets.items()}
+        chosen = {partition: Committed(offset=offset, leader_epoch=None, metadata="") for partition, offset in offsets.items()}
         try:
             async with Admin(settings=self._client.of_connector(self._connectors.config(name)).admin()) as admin:
                 positions = await _sink_positions(admin, self._group(name), chosen)
@@ -263,13 +263,11 @@ class ConnectorOffsets:
         return self._client.of_connector(self._connectors.config(name)).consumer({"group.id": f"{GROUP_PREFIX}{name}"})["group.id"]
 
 
-async def _sink_positions(
-    admin: Admin, group: str, offsets: Mapping[TopicPartition, OffsetAndMetadata]
-) -> dict[TopicPartition, SinkPosition]:
+async def _sink_positions(admin: Admin, group: str, offsets: Mapping[TopicPartition, Committed]) -> dict[TopicPartition, SinkPosition]:
     """Omits the partitions of topics that have been deleted."""
     topics = (await admin.describe_topics(sorted({partition.topic for partition in offsets}))).topics
     return {
-        partition: SinkPosition(group, topics[partition.topic].topic_id.hex(), offset.offset, offset.metadata or "", offset.leader_epoch)
+        partition: SinkPosition(group, topics[partition.topic].topic_id.hex(), offset.offset, offset.metadata, offset.leader_epoch)
         for partition, offset in offsets.items()
         if partition.topic in topics
     }
