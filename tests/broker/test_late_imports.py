@@ -38,6 +38,9 @@ AT_THE_START = {
     "odradek.broker.authentication.entrance",
     # A standby imports it when it connects to a secured primary.
     "odradek.broker.authentication.node_network",
+    # A standby imports these when it stores or opens a link with encrypted credentials.
+    "cryptography.exceptions",
+    "cryptography.hazmat.primitives.ciphers.aead",
     "odradek.broker.authentication.token_keys",
     "odradek.security.self_signed",
     "odradek.security.signing_keys",
