@@ -160,3 +160,22 @@ def test_commit_that_is_larger_than_a_segment_is_refused_and_not_lost() -> None:
         assert await committed(node, "orders", 1) == {7}
 
     run_scenario(scenario, offsets_topic_num_partitions="1")
+
+
+@pytest.mark.parametrize("topics", [[OffsetFetchRequestTopics(name="orders", partition_indexes=[0])]])
+def test_offset_fetch_that_times_out_after_a_stalled_commit_gets_not_coordinator(topics: list[OffsetFetchRequestTopics] | None) -> None:
+    """Java consumers before 3.9 throw an exception for COORDINATOR_NOT_AVAILABLE, which the commit itself gets."""
+
+    async def scenario(node: SickNode) -> None:
+        await node.create("orders")
+        await be_coordinated(node)
+        node.node.slow_down_disk(10_000)
+        assert await commit(node, 7) == {ErrorCode.COORDINATOR_NOT_AVAILABLE}
+
+        request = OffsetFetchRequest(groups=[OffsetFetchRequestGroup(group_id=GROUP, topics=topics)], require_stable=True)
+        (group,) = (await node.ask(request, OffsetFetchResponse, 8)).groups
+
+        assert (group.error_code, group.topics) == (ErrorCode.NOT_COORDINATOR, [])
+        node.node.slow_down_disk(0)
+
+    run_scenario(scenario, log_flush_interval_messages="1", offsets_topic_num_partitions="1", offsets_commit_timeout_ms="1000")

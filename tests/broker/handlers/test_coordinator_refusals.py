@@ -284,7 +284,7 @@ CASES = [
         _unavailable(api, code)
         for api in ASKED
         for code in UNAVAILABLE
-        if (api, code) != ("Heartbeat", ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
+        if (api, code) not in (("Heartbeat", ErrorCode.COORDINATOR_LOAD_IN_PROGRESS), ("OffsetFetch", ErrorCode.COORDINATOR_NOT_AVAILABLE))
     ),
     _case("FindCoordinator", "an_invalid_share_key", ErrorCode.INVALID_REQUEST, 6, SHARE),
     RefusalCase("FindCoordinator", "a_fenced_coordinator", ErrorCode.COORDINATOR_NOT_AVAILABLE, lambda: error_for_fenced_coordinator()),

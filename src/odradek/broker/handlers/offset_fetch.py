@@ -76,7 +76,9 @@ async def _fetch(
             group.group_id, lambda shard, ticket, now: shard.fetch_offsets(ticket, asked, is_stable_required=is_stable_required)
         )
     except RequestRefused as refused:
-        return _refused_group(group, refused.code, context)
+        # Java consumers before 3.9 fail on COORDINATOR_NOT_AVAILABLE, so Kafka reports a commit timeout as NOT_COORDINATOR here.
+        code = ErrorCode.NOT_COORDINATOR if refused.code == ErrorCode.COORDINATOR_NOT_AVAILABLE else refused.code
+        return _refused_group(group, code, context)
     if isinstance(response, Unfinished):
         response = await node.slices.finish(response.steps)
     fetched = cast(OffsetFetchResponse, response).groups[0]
