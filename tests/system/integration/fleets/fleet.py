@@ -20,6 +20,7 @@ from tests.support.polling import until
 from tests.support.runnable_clock import RunnableClock
 from tests.system.integration.fleets.hosts import Host, Member
 from tests.system.integration.fleets.jobs import DELIVERIES_MAX, PARTITIONS_COUNT, Jobs
+from tests.system.integration.fleets.librdkafka_log import ASSIGNED_WHILE_CLOSING
 from tests.system.integration.fleets.plan import UNLIMITED, Episode, FleetPlan, Quota, Start, Stop
 
 # Longer than a client's request timeout plus a session, and much shorter than the rebalance timeout.
@@ -27,8 +28,10 @@ RECOVERY_S_MAX: Final = 90
 CHECK_S: Final = 0.5
 # A static member whose predecessor could not reach the coordinator fails with this error until that session has expired.
 UNRELEASED_INSTANCE: Final = ("UnreleasedInstanceId", "instance ID is still used", "UNRELEASED_INSTANCE_ID")
-# Errors that a client passes to its application after an outage of the coordinator. tests/system/conformance/FINDINGS.md explains them.
-CLIENT_FAULTS: Final = {"librdkafka": "Failed to fetch committed offsets", "java": "UnknownMemberIdException"}
+# Faults that the clients also have with Apache Kafka. tests/system/conformance/FINDINGS.md explains them.
+CLIENT_FAULTS: Final = {"librdkafka": ("Failed to fetch committed offsets", ASSIGNED_WHILE_CLOSING), "java": ("UnknownMemberIdException",)}
+# A member's log is read only if the member has not closed by then.
+INSPECT_AFTER_S: Final = 5.0
 RESTART_PAUSE_S: Final = 2.0
 
 
@@ -122,7 +125,7 @@ class Fleet:
             self._note(f"{start.member} closed: {member.error or 'no error'}")
             if member.error is None:
                 return
-            if start.library in CLIENT_FAULTS and CLIENT_FAULTS[start.library] in member.error:
+            if any(text in member.error for text in CLIENT_FAULTS.get(start.library, ())):
                 self.client_faults_count += 1
                 has_predecessor = True
             elif not (has_predecessor and any(text in member.error for text in UNRELEASED_INSTANCE)):
@@ -148,7 +151,7 @@ class Fleet:
 
     async def _check_recovery(self) -> None:
         while closing := [name for name in self._stopped if not self._tasks[name].done()]:
-            await self._pause(f"the members {sorted(closing)} have not closed")
+            await self._pause(f"members have not closed: {'; '.join(map(self._inspect_unclosed, sorted(closing)))}")
         while problem := await self._instability():
             await self._pause(problem)
         probes = self.jobs.write_to_every_partition()
@@ -157,6 +160,12 @@ class Fleet:
         while lost := self.jobs.unfinished():
             await self._pause(f"{len(lost)} jobs are neither handled nor in the DLQ: {self.jobs.describe(lost)}")
         self._check_faults()
+
+    def _inspect_unclosed(self, name: str) -> str:
+        if name not in self._members or self._clock.now_s() - self._recovery_start_s < INSPECT_AFTER_S:
+            return name
+        host = self._hosts[self._starts[name].library]
+        return f"{name} ({host.inspect_unclosed(name, is_share=self.plan.is_share)})"
 
     async def _instability(self) -> str | None:
         running = [name for name, start in self._starts.items() if name not in self._stopped and start.records_max == UNLIMITED]

@@ -25,6 +25,7 @@ from typing import Self
 
 from tests.support.reference_kafka import compiled_classes, java_command, short_run
 from tests.system.conformance.clients import toolchain
+from tests.system.integration.fleets.librdkafka_log import ASSIGNED_WHILE_CLOSING, LibrdkafkaLog
 from tests.system.integration.fleets.plan import SESSION_MS, Start
 
 HERE = Path(__file__).parent
@@ -51,6 +52,8 @@ class Host:
         self._environment = {**os.environ, **environment}
         self._log = directory / f"{library}.log"
         self._members: dict[str, Member] = {}
+        self._debug_log = LibrdkafkaLog() if library == "librdkafka" else None
+        self._log_position = 0
 
     async def __aenter__(self) -> Self:
         pipe = asyncio.subprocess.PIPE
@@ -86,6 +89,22 @@ class Host:
 
     def stop(self, name: str) -> None:
         self._send({"op": "stop", "member": name})
+
+    def inspect_unclosed(self, name: str, *, is_share: bool) -> str:
+        """Describe a stopped member that has not closed. One with librdkafka's known hang counts as closed with an error."""
+        if self._debug_log is None:
+            return f"see {self._log.name}"
+        with self._log.open("rb") as log:
+            log.seek(self._log_position)
+            for line in log:
+                if not line.endswith(b"\n"):
+                    break
+                self._log_position += len(line)
+                self._debug_log.add(line.decode(errors="replace"))
+        if is_share and self._debug_log.was_assigned_while_closing(name):
+            self._members[name].error = ASSIGNED_WHILE_CLOSING
+            self._members[name].closed.set()
+        return self._debug_log.describe(name)
 
     def freeze(self) -> None:
         self._process.send_signal(signal.SIGSTOP)

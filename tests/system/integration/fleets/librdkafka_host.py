@@ -10,6 +10,8 @@ from confluent_kafka import AcknowledgeType, Consumer, KafkaException, ShareCons
 
 POLL_S = 0.5
 POLL_RECORDS_MAX = 10
+# Clients are created one at a time, so that `librdkafka_log` can match each client's name to its member.
+CREATION_LOCK = threading.Lock()
 
 
 def print_event(event, **fields):
@@ -17,7 +19,7 @@ def print_event(event, **fields):
 
 
 def common_settings(bootstrap):
-    settings = {"bootstrap.servers": bootstrap}
+    settings = {"bootstrap.servers": bootstrap, "debug": "cgrp"}
     if "KAFKA_SECURITY" in os.environ:
         security = json.loads(os.environ["KAFKA_SECURITY"])
         settings |= {"security.protocol": "SASL_SSL", "ssl.ca.location": security["authority"], "sasl.mechanism": "SCRAM-SHA-256"}
@@ -44,7 +46,10 @@ class Member(threading.Thread):
 
     def run(self):
         try:
-            with self._new_consumer() as consumer:
+            with CREATION_LOCK:
+                os.write(sys.stderr.fileno(), f"creating the client of {self.name}\n".encode())
+                consumer = self._new_consumer()
+            with consumer:
                 consumer.subscribe([self._command["group"]])
                 self._consume(consumer)
         except Exception as error:
