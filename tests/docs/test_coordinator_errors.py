@@ -64,7 +64,8 @@ DOCUMENTED: Final[dict[str, str]] = {
     "ListTransactions": "INVALID_REGULAR_EXPRESSION",
     "DescribeTransactions": "INVALID_REQUEST TRANSACTIONAL_ID_NOT_FOUND",
 }
-_TAKEN_FOR_GOOD: Final = ("Heartbeat", "COORDINATOR_LOAD_IN_PROGRESS")
+# Errors that an API replaces with another result.
+_REPLACED: Final = {"Heartbeat": "COORDINATOR_LOAD_IN_PROGRESS", "OffsetFetch": "COORDINATOR_NOT_AVAILABLE"}
 # Errors of APIs that do not go to a coordinator, and of the one that finds it.
 OTHERS: Final[dict[str, str]] = {
     "FindCoordinator": "INVALID_REQUEST COORDINATOR_NOT_AVAILABLE",
@@ -110,8 +111,8 @@ SHOWN_ELSEWHERE: Final = {
 @pytest.mark.parametrize("api", [*DOCUMENTED, *OTHERS])
 def test_every_documented_error_has_a_case(api: str) -> None:
     documented = set((DOCUMENTED | OTHERS)[api].split()) | (set(_UNAVAILABLE) if api in DOCUMENTED else set())
-    if api == _TAKEN_FOR_GOOD[0]:
-        documented.discard(_TAKEN_FOR_GOOD[1])
+    if api in _REPLACED:
+        documented.discard(_REPLACED[api])
 
     assert documented <= {code.name for code in ErrorCode}, "an error that does not exist"
     assert documented - {case.code.name for case in CASES if case.api == api} == set()

@@ -280,6 +280,7 @@ EMPTY_NAME = init_producer_id.InitProducerIdRequest(transactional_id="", transac
 
 CASES = [
     # A heartbeat of a member whose coordinator is loading is taken for good.
+    # OffsetFetch returns NOT_COORDINATOR instead of COORDINATOR_NOT_AVAILABLE.
     *(
         _unavailable(api, code)
         for api in ASKED
