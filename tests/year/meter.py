@@ -37,9 +37,9 @@ class Meter:
     def operation(self, name, prefixes=""):
         """Measure the CPU time of the processes whose names have one of these prefixes. A week's cheapest run counts."""
         pids = [pid for process in self.pids if process.startswith(prefixes) for pid in self._members(process)]
-        before_s, started_s = _cpu_times_s(pids), time.monotonic()
+        before_s, started_s = _cpu_times_s(pids, processes.cpu_clock_s), time.monotonic()
         yield
-        cpu_s = sum(after_s - before_s[pid] for pid, after_s in _cpu_times_s(before_s).items())
+        cpu_s = sum(after_s - before_s[pid] for pid, after_s in _cpu_times_s(before_s, processes.cpu_clock_s).items())
         waited_s = max(time.monotonic() - started_s - cpu_s, 0)
         if cpu_s < self._sample.get(("operation", name), inf):
             self.note("operation", name, cpu_s)
@@ -49,7 +49,7 @@ class Meter:
     def note_start(self):
         """Call this when new processes have caught up."""
         self.note_processes()
-        self._starts = {("start", name): sum(_cpu_times_s(self._members(name)).values()) for name in self.pids}
+        self._starts = {("start", name): sum(_cpu_times_s(self._members(name), processes.cpu_s).values()) for name in self.pids}
 
     def take_starts(self):
         starts, self._starts = self._starts, {}
@@ -76,11 +76,11 @@ class Meter:
         return [self.pids[name]] if name == "up" else processes.family(self.pids[name])
 
 
-def _cpu_times_s(pids):
+def _cpu_times_s(pids, read):
     times_s = {}
     for pid in pids:
         with suppress(OSError):
-            times_s[pid] = processes.cpu_s(pid)
+            times_s[pid] = read(pid)
     return times_s
 
 

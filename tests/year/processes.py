@@ -43,7 +43,13 @@ def has_exited(pid):
 
 
 def cpu_s(pid):
-    """The CPU time of all threads, including those that have ended. /proc has it only in steps of 10 ms."""
+    """The CPU time of all threads, including those that have ended, in steps of 10 ms."""
+    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def cpu_clock_s(pid):
+    """Finer than `cpu_s`, but libfaketime adds its offset. So use only differences between two moves of the clock."""
     # This is the value of clock_getcpuclockid(3), which Python lacks.
     clock_id = (~pid << 3) | 2
     return time.clock_gettime(clock_id)
