@@ -163,7 +163,8 @@ def test_commit_that_is_larger_than_a_segment_is_refused_and_not_lost() -> None:
 
 
 @pytest.mark.parametrize("require_stable", [True, False])
-def test_offset_fetch_that_times_out_gets_not_coordinator(require_stable: bool) -> None:
+@pytest.mark.parametrize("topics", [[OffsetFetchRequestTopics(name="orders", partition_indexes=[0])], None], ids=["listed", "all"])
+def test_offset_fetch_that_times_out_gets_not_coordinator(topics, require_stable) -> None:
     """Java consumers before 3.9 throw an exception for COORDINATOR_NOT_AVAILABLE, which the commit itself gets."""
 
     async def scenario(node: SickNode) -> None:
@@ -172,7 +173,6 @@ def test_offset_fetch_that_times_out_gets_not_coordinator(require_stable: bool) 
         node.node.slow_down_disk(10_000)
         assert await commit(node, 7) == {ErrorCode.COORDINATOR_NOT_AVAILABLE}
 
-        topics = [OffsetFetchRequestTopics(name="orders", partition_indexes=[0])]
         request = OffsetFetchRequest(groups=[OffsetFetchRequestGroup(group_id=GROUP, topics=topics)], require_stable=require_stable)
         (group,) = (await node.ask(request, OffsetFetchResponse, 8)).groups
 

@@ -13,6 +13,7 @@ from typing import Final, final
 from librt.strings import BytesWriter, write_i16_be, write_i32_be, write_i64_be
 from mypy_extensions import i16, i32, i64
 
+from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import ZERO_UUID
 from odradek.broker.access.frame_checks import FrameChecks
 from odradek.broker.access.permissions import Access
@@ -143,12 +144,17 @@ class GroupOffsetsPath(FramePath):
         """The offsets may include uncommitted changes, so the response waits for them as every response of a shard does."""
 
         def on_committed(result: Response) -> None:
-            group.error_code = int(code_of(result))
+            group.error_code = int(offset_fetch_error(code_of(result)))
             response.finish_part()
 
         response.expect_part()
         is_taken = self._groups.decide(group.group_id, lambda shard, ticket, now: Outcome.respond(ticket, ACCEPTED), on_committed)
         assert is_taken, "the shard was active in this turn"
+
+
+def offset_fetch_error(code: ErrorCode) -> ErrorCode:
+    """Java consumers before 3.9 fail on COORDINATOR_NOT_AVAILABLE, so Kafka reports a commit timeout as NOT_COORDINATOR here."""
+    return ErrorCode.NOT_COORDINATOR if code == ErrorCode.COORDINATOR_NOT_AVAILABLE else code
 
 
 def _read_request(cursor: FrameCursor) -> _Request | None:

@@ -12,6 +12,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.base.identifiers import ZERO_UUID
 from odradek.base.steps import Steps, filter_in_steps, map_in_steps
+from odradek.broker.groups.offsets_path import offset_fetch_error
 from odradek.broker.requests.context import RequestContext
 from odradek.coordinator.shard import Unfinished
 from odradek.protocol.field_versions import OFFSET_FETCH_GROUPS_SINCE, OFFSET_FETCH_RESPONSE_ERROR_CODE_SINCE, OFFSET_FETCH_TOPIC_ID_SINCE
@@ -76,9 +77,7 @@ async def _fetch(
             group.group_id, lambda shard, ticket, now: shard.fetch_offsets(ticket, asked, is_stable_required=is_stable_required)
         )
     except RequestRefused as refused:
-        # Java consumers before 3.9 fail on COORDINATOR_NOT_AVAILABLE, so Kafka reports a commit timeout as NOT_COORDINATOR here.
-        code = ErrorCode.NOT_COORDINATOR if refused.code == ErrorCode.COORDINATOR_NOT_AVAILABLE else refused.code
-        return _refused_group(group, code, context)
+        return _refused_group(group, offset_fetch_error(refused.code), context)
     if isinstance(response, Unfinished):
         response = await node.slices.finish(response.steps)
     fetched = cast(OffsetFetchResponse, response).groups[0]
