@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final
 
 # Raise this when a release stores something that the previous one cannot read, and add it to docs/reference/upgrade.md.
-DATA_FORMAT: Final = 9
+DATA_FORMAT: Final = 10
 UNKNOWN_COMMIT: Final = "unknown"
 
 
