@@ -26,6 +26,8 @@ LOGGER_PREFIX: Final = "logger-cluster-"
 SESSION_KEY: Final = "session-key"
 # Names the forked cluster whose copied connectors were stopped. Other workers ignore it.
 FORK_KEY: Final = "odradek-fork"
+# In the target state of a connector that a fork has copied, and has never resumed.
+COPIED_FIELD: Final = "odradek.copied"
 # Beside the properties of a connector that has today's defaults; see `former_defaults`. Other workers ignore it.
 DEFAULTS_FIELD: Final = "odradek.defaults"
 DEFAULTS_REVISION: Final = 1
@@ -105,12 +107,15 @@ def connector_record(name: str, config: Config | None, *, has_current_defaults: 
     return key, compact_json(fields)
 
 
-def target_record(name: str, state: TargetState | None) -> Written:
+def target_record(name: str, state: TargetState | None, *, is_copied: bool = False) -> Written:
     """Build a target state record. Older workers do not support STOPPED and read it as PAUSED."""
     key = f"{TARGET_PREFIX}{name}".encode()
     if state is None:
         return key, None
-    return key, compact_json({"state": "STARTED" if state is TargetState.STARTED else "PAUSED", "state.v2": str(state)})
+    fields: dict[str, object] = {"state": "STARTED" if state is TargetState.STARTED else "PAUSED", "state.v2": str(state)}
+    if is_copied:
+        fields[COPIED_FIELD] = True
+    return key, compact_json(fields)
 
 
 def task_records(name: str, configs: Sequence[Config]) -> list[Written]:
@@ -165,6 +170,8 @@ class Configs:
     inconsistent: set[str] = field(default_factory=set)
     session_key: SessionKey | None = None
     fork_id: str = ""
+    # The connectors that have never run in this fork. Their replication slots belong to the original cluster.
+    copied: set[str] = field(default_factory=set)
     # The offset of the next record. A worker with a higher offset has a newer view.
     next_offset: int = 0
     _waiting: dict[str, dict[TaskId, Config]] = field(default_factory=dict)
@@ -234,6 +241,7 @@ class Configs:
         self.has_former_defaults.discard(name)
         self.connectors.pop(name, None)
         self.revisions.pop(name, None)
+        self.copied.discard(name)
         self.targets.pop(name, None)
         self.task_counts.pop(name, None)
         self._waiting.pop(name, None)
@@ -241,9 +249,12 @@ class Configs:
         self.tasks = {task: config for task, config in self.tasks.items() if task.connector != name}
 
     def _replay_target(self, name: str, fields: JsonObject | None) -> None:
+        self.copied.discard(name)
         if fields is None:
             self.targets.pop(name, None)
             return
+        if fields.get(COPIED_FIELD) is True:
+            self.copied.add(name)
         try:
             self.targets[name] = TargetState(str(fields.get("state.v2") or fields.get("state")))
         except ValueError as error:

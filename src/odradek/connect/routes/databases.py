@@ -113,7 +113,11 @@ class DatabaseRoutes:
         await connectors.target(name, TargetState.STOPPED)
         await self._await_stop(name)
         remaining: list[str] = []
-        if hasattr(connector, "remove_from_database") and (problem := await self._remove(name, connector, config)):
+        has_objects = hasattr(connector, "remove_from_database")
+        is_copied = has_objects and name in connectors.store.state.configs.copied
+        if is_copied:
+            remaining = connector.removal_statements(config)
+        elif has_objects and (problem := await self._remove(name, connector, config)):
             remaining = connector.removal_statements(config)
             if not flag(request, "force"):
                 raise HttpRefusal(
@@ -125,7 +129,7 @@ class DatabaseRoutes:
         if keeps_copy(config):
             await self._offsets.erase_copy(name)
         await connectors.delete(name)
-        return {"remaining": remaining}
+        return {"remaining": remaining, **({"copied": True} if is_copied else {})}
 
     async def _await_stop(self, name: str) -> None:
         """A task stores its last offsets when it stops. One that hangs or has lost its worker does not."""

@@ -2,7 +2,7 @@
 
 Suppose an operator forks a backup of production, and starts it with `--all`. Its sinks would write to production's tables, and its sources
 would take production's replication slots. So the first worker stops every connector before it runs any, and records that in the config
-topic. The operator can then change a connector's settings, and resume it.
+topic. The operator can then change a connector's settings, and resume it. Until then, purging the connector leaves its database alone.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ async def stop_copied_connectors(store: TopicStore) -> None:
     names = sorted(configs.connectors)
     records: list[Written] = []
     for name in names:
-        records += [*task_records(name, []), target_record(name, TargetState.STOPPED)]
+        records += [*task_records(name, []), target_record(name, TargetState.STOPPED, is_copied=True)]
     try:
         await store.write(Kind.CONFIG, records)
         # Only now, so that a worker that fails in between leaves the work to the next one.

@@ -4,21 +4,26 @@ import os
 import signal
 from contextlib import closing, suppress
 from dataclasses import replace
+from unittest.mock import AsyncMock
 
 import pytest
 
+from odradek.connect import serving
 from odradek.connect.cdc.postgres import replication, slot_lock
 from odradek.connect.cdc.postgres.replication import Replication
 from odradek.connect.cdc.postgres.settings import ChangesSettings
+from odradek.connect.core.configs import fork_record
 from odradek.connect.launching.task_thread import TaskThread
 from odradek.connect.plugin.errors import PreviousTaskActive
 from odradek.connect.plugin.settings import settings_from
+from odradek.connect.store import fork_guard
 from tests.connect.cdc.catalog.test_table_catalog import registry as registry
 from tests.connect.cdc.catalog.test_table_catalog import shop as shop
 from tests.connect.cdc.catalog.test_table_catalog import worker as worker
 from tests.connect.cdc.test_cdc_recovery import only_postgres
 from tests.connect.cdc.test_cdc_recovery import server as server
 from tests.connect.cdc.test_cdc_recovery import servers as servers
+from tests.connect.worker_server import WorkerServer
 from tests.support.polling import wait_until
 
 pytestmark = [pytest.mark.timeout(240), only_postgres]
@@ -98,3 +103,24 @@ def test_slot_of_another_connector_is_not_awaited(shop, monkeypatch):
         with pytest.raises(slot_lock.SlotInUse) as raised:
             assert other.lock
     assert not isinstance(raised.value, PreviousTaskActive)
+
+
+@pytest.mark.parametrize("is_resumed", [False, True])
+def test_purge_in_a_fork_drops_the_slot_only_of_a_source_that_was_resumed(shop, broker, registry, monkeypatch, is_resumed):
+    start(shop)
+    # The fork's first worker stops the connectors. A cluster does that only once, so each run needs a new fork id.
+    monkeypatch.setattr(serving, "is_fork", AsyncMock(return_value=True))
+    monkeypatch.setattr(fork_guard, "fork_record", lambda _: fork_record(shop.name))
+    with WorkerServer(broker.bootstrap, {"schema.registry.url": registry.url}):
+        pass
+    wait_until(lambda: shop.worker.states(shop.name) == ["STOPPED"])
+    if is_resumed:
+        shop.worker(f"PUT /connectors/{shop.name}/resume")
+        wait_until(lambda: shop.worker.states(shop.name) == ["RUNNING", "RUNNING"])
+
+    code, response = wait_until(lambda: shop.worker(f"DELETE /connectors/{shop.name}?purge=true"), accept=lambda found: found[0] != 409)
+
+    is_kept = bool(shop.sql("SELECT slot_name FROM pg_replication_slots WHERE database = current_database()"))
+    assert (code, is_kept, response.get("copied", False)) == (200, not is_resumed, not is_resumed)
+    for statement in response["remaining"]:
+        shop.sql(statement)

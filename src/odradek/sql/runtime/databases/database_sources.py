@@ -181,11 +181,16 @@ class DatabaseSources:
     async def _drop(self, database: DatabaseSource, change: Change, *, force: bool = False) -> Written:
         services, name = self._services, database.name
         before = services.state.catalog.databases[name]
-        remaining = await self._connector(database).purge(force=force)
+        deletion = await self._connector(database).purge(force=force)
         warnings = []
-        if remaining:
-            warnings.append(f"The database was not cleaned up. If it still exists, run this there: {' '.join(remaining)}")
-        elif remaining is None and before.table_topics and not before.is_dropping and database.slot:
+        if deletion is not None and deletion.was_copied:
+            warnings.append(
+                "This cluster is a fork, so the replication slot stays for the original cluster. "
+                f"Only if that cluster is gone, run this in the database: {' '.join(deletion.remaining)}"
+            )
+        elif deletion is not None and deletion.remaining:
+            warnings.append(f"The database was not cleaned up. If it still exists, run this there: {' '.join(deletion.remaining)}")
+        elif deletion is None and before.table_topics and not before.is_dropping and database.slot:
             warnings.append(
                 f"The source had no connector. If the database still has the replication slot or publication {database.slot}, drop it."
             )

@@ -18,7 +18,7 @@ from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.databases import DatabaseSource
 from odradek.sql.language.syntax.statements import CreateDatabaseSource
 from odradek.sql.runtime.server.errors import ConnectFailed, Unavailable
-from odradek.sql.runtime.server.managed_connector import ManagedConnector, hiding_secrets, sentences
+from odradek.sql.runtime.server.managed_connector import Deletion, ManagedConnector, hiding_secrets, sentences
 from odradek.sql.runtime.server.permissions import Permissions
 from odradek.sql.runtime.server.settings import SqlSettings
 from odradek.sql.sqlstates import UNREADABLE_TABLE
@@ -96,8 +96,8 @@ class SourceConnector(ManagedConnector):
             "worker, and repeat CREATE OR REPLACE SOURCE until it returns without this warning."
         ]
 
-    async def purge(self, *, force: bool) -> list[str] | None:
-        """Delete the connector and its objects in the database. Return the SQL that remains to be run, or None without a connector."""
+    async def purge(self, *, force: bool) -> Deletion | None:
+        """Delete the connector and its objects in the database. Return None without a connector."""
         state, _ = await self.state()
         try:
             return await self.delete(force=force)

@@ -24,7 +24,7 @@ async def delete_connectors(
     async def delete(sink: Sink) -> str | None:
         try:
             async with asyncio.timeout(timeout_s):
-                remaining = await ManagedConnector(sink.connector, "sink", settings, permissions).delete()
+                deletion = await ManagedConnector(sink.connector, "sink", settings, permissions).delete()
         except (SqlError, TimeoutError) as error:
             reason = error.message if isinstance(error, SqlError) else f"Connect has not deleted its connector within {timeout_s:g} s"
             if force:
@@ -33,7 +33,7 @@ async def delete_connectors(
                 raise
             hint = f"Run the statement again. If that Connect cluster is gone for good, run DROP SINK {sink.name} FORCE."
             raise Unavailable(f"The sink {sink.name} cannot be dropped. {reason}", hint=hint) from error
-        if remaining is None and permissions.caller.has_acls:
+        if deletion is None and permissions.caller.has_acls:
             return f"The sink {sink.name} had no connector that you can see. If {sink.connector} has another owner, it still runs."
         return None
 

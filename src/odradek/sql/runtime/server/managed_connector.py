@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from http import HTTPStatus
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from odradek.config.redaction import secrets_of, without_secrets
 from odradek.sql.runtime.server.connectors import Connectors
@@ -16,6 +16,13 @@ from odradek.sql.runtime.server.settings import SqlSettings
 _OWNER_SETTING: Final = "odradek.owner"
 # The worker waits for the database, and for a task to stop.
 _TIMEOUT_S_MIN: Final = 120
+
+
+class Deletion(NamedTuple):
+    # The SQL that would remove what the connector has left in its database.
+    remaining: list[str]
+    # Whether a fork had copied the connector, so that those objects belong to the original cluster.
+    was_copied: bool
 
 
 def connector_state(status: Any) -> tuple[str, str | None]:
@@ -74,12 +81,12 @@ class ManagedConnector:
     async def restart(self) -> None:
         await self._call(f"restart the {self._noun}'s connector", "POST", "restart", query="?includeTasks=true&onlyFailed=true")
 
-    async def delete(self, *, force: bool = False) -> list[str] | None:
-        """Delete it with its offsets. Return the SQL that remains to be run in its database, or None if it does not exist."""
+    async def delete(self, *, force: bool = False) -> Deletion | None:
+        """Delete it with its offsets. Return None if it does not exist."""
         with unless_missing():
             result = await self._call(f"drop the {self._noun}", "DELETE", query="?purge=true" + "&force=true" * force)
             self._caller.audit("DELETE", "CONNECTOR", self._name)
-            return list(result["remaining"])
+            return Deletion(list(result["remaining"]), bool(result.get("copied")))
         return None
 
 
