@@ -124,6 +124,8 @@ def test_healthy_platform_has_one_line_for_each_part(serve):
         ({"sources": [SOURCE | {"stalenessSeconds": 61}]}, "sources", "failing", "Source SHOP is 1 min 1 s behind its database"),
         ({"sources": [SOURCE | {"state": "UNKNOWN"}]}, "sources", "unknown", "Source SHOP is in the state UNKNOWN"),
         ({"views": [VIEW | {"state": "ERROR"}]}, "views", "failing", "View REVENUE has failed"),
+        ({"views": [VIEW | {"fault": "division by zero"}]}, "views", "failing", "View REVENUE has wrong or incomplete rows"),
+        ({"views": [VIEW | {"state": "PAUSED", "fault": "it is paused"}]}, "views", "warning", "View REVENUE is in the state PAUSED"),
         ({"views": [VIEW | {"stalenessSeconds": 90}]}, "views", "failing", "View REVENUE is 1 min 30 s behind its database"),
         ({"queries": [{"id": "CSAS_1", "queryType": "PERSISTENT", "state": "ERROR"}]}, "views", "failing", "SQL query CSAS_1 has failed"),
         ({"sinks": [SINK | {"state": "BLOCKED"}]}, "sinks", "failing", "Sink COPY is in the state BLOCKED"),

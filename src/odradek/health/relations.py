@@ -56,7 +56,8 @@ async def check_views(readings: Readings, line: Line) -> None:
     views = [] if listed is None else listed["views"]
     _summarize(line, views)
     for view in views:
-        line.problems += _problems(server, "View", view, view.get("detached"), f"EXPLAIN {view['queryId']}", view["queryId"])
+        reason = view.get("detached") or view.get("fault")
+        line.problems += _problems(server, "View", view, reason, f"EXPLAIN {view['queryId']}", view["queryId"])
     queries = await query(readings, line, SQL, server, "/ksql", {"ksql": "SHOW QUERIES;"})
     view_ids = {view["queryId"] for view in views}
     for entry in [] if queries is None else queries[0]["queries"]:
@@ -100,6 +101,8 @@ def _problems(server: Server, noun: str, entry: Entry, reason: str | None, state
         reason = reason or f"Reads wait or fail beyond {_age(limit_s)}."
     elif state in _LEVEL_BY_STATE:
         predicate = f"is in the state {state}"
+    elif entry.get("fault"):
+        level, predicate = Level.FAILING, "has wrong or incomplete rows"
     elif reason:
         predicate = "needs attention"
     else:

@@ -1,8 +1,10 @@
 """In the standard dialect, a result that is known to be wrong fails on every route, and a risk is a warning."""
 
 import asyncio
+import json
 import time
 from contextlib import closing
+from urllib.request import Request, urlopen
 
 import pandas
 import psycopg
@@ -61,6 +63,13 @@ def failure(connection, query):
     return raised.value
 
 
+def listed_faults(server):
+    """What `odradek status` reports, by view."""
+    request = Request(f"{server.url}/ksql", json.dumps({"ksql": "SHOW VIEWS;"}).encode(), {"Content-Type": "application/json"})
+    with urlopen(request) as response:
+        return {view["name"]: view["fault"] for view in json.load(response)[0]["views"]}
+
+
 def administer(kafka, request):
     async def run():
         async with Admin(kafka.bootstrap) as admin:
@@ -103,9 +112,12 @@ def test_failed_expression_fails_every_read_until_its_row_is_corrected(server, s
         rows, warnings = read(tolerant, "SELECT * FROM total")
     assert rows == [(400,)]
     assert "Expressions that failed" in warnings
+    for view in ("PRICES", "TOTAL"):
+        assert "(division by zero)" in listed_faults(server)[view]
 
     sql.execute("INSERT INTO lines VALUES (3, 9000, 9); REFRESH MATERIALIZED VIEW total")
     assert read(sql, "SELECT * FROM total") == ([(1400,)], "")
+    assert listed_faults(server)["TOTAL"] is None
 
 
 def test_read_that_shows_a_failed_row_fails_before_the_view_commits(sql):

@@ -93,6 +93,8 @@ class Descriptions:
                 views.sort(key=lambda view: view["name"])
                 listed_views = {"views": views, "plainViews": sorted(self._catalog.plain_views), "extended": statement.extended}
                 warnings = await self._warnings(view["queryId"] for view in views if view["queryId"] in self._state.deployments)
+                for view, fault in zip(views, await asyncio.gather(*map(self._fault_of, views)), strict=True):
+                    view["fault"] = fault
                 return {"@type": "views"} | listed_views | warnings
             case "INDEXES":
                 indexes = [
@@ -151,6 +153,13 @@ class Descriptions:
         names = sorted(query_ids)
         found = await asyncio.gather(*map(self._query_warnings, names))
         return {"warnings": [{"message": f"{name}: {one}"} for name, warnings in zip(names, found, strict=True) for one in warnings]}
+
+    async def _fault_of(self, view: Entity) -> str | None:
+        """Why the rows of a view are known to be wrong or incomplete. Call `_warnings` first, which refreshes that."""
+        if view["state"].startswith("REPLACEMENT"):
+            return None
+        faults = await self._clients.warnings.faults([view["name"]], self._permissions.caller)
+        return " ".join(fault.text for fault in faults) or None
 
     async def _query_warnings(self, query_id: str) -> list[str]:
         """Warnings and errors quote records, so they need Read on the query's sources."""
