@@ -5,7 +5,9 @@ from unittest.mock import patch
 
 from odradek.broker.replicas.partition import Partition
 from odradek.cli.doctor.cluster_checks import standby_findings
+from odradek.controller.fork import forked_image
 from odradek.protocol import standby
+from odradek.standby.status import standby_status
 from tests.broker.standby.pair import Pair, write
 
 
@@ -50,6 +52,7 @@ def test_standby_that_is_cut_off_is_silent_and_halted_after_its_lease():
         await assert_findings(pair, "WARN standby WEST has been silent", "BAD this standby is stale")
 
         await pair.east.until("end the lease", lambda status: not status.standbys)
+        await assert_findings(pair, "WARN standby WEST has been away", "BAD this standby is stale")
         pair.connect()
         await pair.east.until("learn of the halt", lambda status: standby.HALTED in status.standby_troubles.values())
         await assert_findings(pair, "WARN standby WEST is halted", "BAD this standby has stopped following")
@@ -73,5 +76,42 @@ def test_report_of_a_removed_standby_expires_once_that_is_shut_down():
         await asyncio.sleep(61)
 
         assert await findings(pair, pair.east) == []
+
+    pair.run(scenario)
+
+
+def test_standby_whose_lease_has_expired_is_reported_until_it_is_removed():
+    pair = Pair(east={"odradek.standby.lease.ms": "5000"})
+
+    async def scenario():
+        await pair.start()
+        await pair.west.stop()
+        await pair.east.until("end the lease", lambda status: not status.standbys)
+        await pair.east.stop()
+        await pair.east.start()
+        await asyncio.sleep(70)
+
+        (line,) = await findings(pair, pair.east)
+        assert line.startswith(f"WARN standby {pair.west.cluster_id} has been away for 1 min")
+
+        await pair.east.command(standby.REMOVE, cluster_id=pair.west.cluster_id)
+        assert await findings(pair, pair.east) == []
+
+    pair.run(scenario)
+
+
+def test_fork_reports_no_standby_of_its_original():
+    pair = Pair(east={"odradek.standby.lease.ms": "5000"})
+
+    def standbys_of_fork():
+        return standby_status(forked_image(pair.east.image, {1}, "fork", 1, 0), "fork", 0).renewals_ms
+
+    async def scenario():
+        await pair.start()
+        assert standbys_of_fork() == {}
+
+        await pair.west.stop()
+        await pair.east.until("end the lease", lambda status: status.lost_standbys)
+        assert standbys_of_fork() == {}
 
     pair.run(scenario)

@@ -16,6 +16,7 @@ from odradek.metadata import standby_state as stored
 from odradek.metadata.cluster import ClusterImage
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.record_codec import MetadataRecord
+from odradek.metadata.standby_offsets import lease_removal_records, leases_of
 from odradek.protocol.internal_records.metadata import ConfigRecord
 
 # Like the restore generation, the id is a config of a broker that cannot exist.
@@ -32,7 +33,7 @@ def forked_image(image: MetadataImage, kept_ids: Collection[int], cluster_id: st
         for name, value in ((_CLUSTER_ID, cluster_id), (_STOPS_CONNECTORS, "true"))
     ]
     image = rebuilt_image(image, kept_ids, quorum_epoch, now_ms)
-    image = with_records(image, [*_without_absent_replicas(image, kept_ids), *_without_links(image), *marks])
+    image = with_records(image, [*_without_absent_replicas(image, kept_ids), *_without_links(image), *_without_standbys(image), *marks])
     partitions = (partition for topic in image.topics.by_id.values() for partition in topic.partitions.values())
     needed_ids = {*kept_ids, *(node_id for partition in partitions for node_id in partition.replicas)}
     brokers = {node_id: replace(broker, listeners={}) for node_id, broker in image.cluster.brokers.items() if node_id in needed_ids}
@@ -56,6 +57,13 @@ def _without_links(image: MetadataImage) -> list[MetadataRecord]:
     if state.request == stored.CANCEL:
         records.append(replace(state, request="").record())
     return records
+
+
+def _without_standbys(image: MetadataImage) -> Iterator[MetadataRecord]:
+    """The original's standbys never follow a fork, so it neither waits for them nor reports them."""
+    for standby_id in leases_of(image):
+        yield from lease_removal_records(image, standby_id)
+    yield from stored.removal_records(image, (stored.LOST_STANDBY,))
 
 
 def _without_absent_replicas(image: MetadataImage, kept_ids: Collection[int]) -> Iterator[MetadataRecord]:

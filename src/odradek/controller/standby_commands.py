@@ -54,9 +54,13 @@ SERVERS_LENGTH_MAX: Final = 3_000
 
 
 def expired_leases(image: MetadataImage, now_ms: int, lease_ms: int) -> list[MetadataRecord]:
-    """The records that end the leases of standbys that have been away for too long."""
-    expired = [cluster_id for cluster_id, lease in leases_of(image).items() if now_ms - lease.renewed_ms > lease_ms]
-    return [record for cluster_id in expired for record in lease_removal_records(image, cluster_id)]
+    """The records that end the leases of standbys that have been away for too long, and mark those standbys as lost."""
+    records: list[MetadataRecord] = []
+    for cluster_id, lease in leases_of(image).items():
+        if now_ms - lease.renewed_ms > lease_ms:
+            records += lease_removal_records(image, cluster_id)
+            records.append(value_record(f"{stored.LOST_STANDBY}{cluster_id}", str(lease.renewed_ms)))
+    return records
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -149,7 +153,9 @@ class StandbyCommands:
         is_predecessor = not is_standby and primary["predecessor_id"] == self.cluster_id and state.generation < primary_history[1]
         fork_history = (primary["predecessor_id"], primary["predecessor_generation"])
         is_sibling = not is_standby and bool(state.predecessor_id) and (state.predecessor_id, state.predecessor_generation) == fork_history
-        is_restored_after_fork = is_sibling or (is_predecessor and generation_of(self.image) > primary["predecessor_generation"])
+        # A restore takes its generation from the clock, which the generations of recent failovers can be ahead of.
+        is_restored = generation_of(self.image) > fork_history[1] or history_generation(self.image) < fork_history[1]
+        is_restored_after_fork = is_sibling or (is_predecessor and is_restored)
         if self._has_topics and not is_same_history and not is_forked and not is_restored_after_fork:
             raise _rejected(
                 f"Cluster {primary['cluster_id']} was not promoted from the history that this cluster has, so nothing was changed. "
@@ -173,7 +179,7 @@ class StandbyCommands:
         """The users and ACLs of a new cluster stay its own."""
         image = self.image
         records: list[MetadataRecord] = [value_record(stored.LINK, link.to_text())]
-        records += stored.removal_records(image, (stored.POINT_MS, stored.LAG_RECORDS, stored.UNSAVED))
+        records += stored.removal_records(image, (stored.POINT_MS, stored.LAG_RECORDS, stored.UNSAVED, stored.LOST_STANDBY))
         records += stored.removal_records(image, (stored.PREDECESSOR_LINK, stored.OTHER_PRIMARY, stored.DISMISSED_STANDBY, stored.SIBLING))
         records += later_point_removal_records(image)
         records += point_text_records(image, fork)
@@ -262,12 +268,16 @@ class StandbyCommands:
         if self._state.role != stored.PRIMARY:
             raise _rejected("Only a primary can remove a standby.")
         standby_id = _cluster_id(command)
-        records: list[MetadataRecord] = []
-        if standby_id in leases_of(self.image):
+        records = self._forgetting_loss(standby_id)
+        if records or standby_id in leases_of(self.image):
             records += [*lease_removal_records(self.image, standby_id), _dismissal_record(standby_id)]
         if standby_id == self._state.predecessor_id:
             records += stored.removal_records(self.image, (stored.LINK, stored.PREDECESSOR_LINK, stored.OTHER_PRIMARY, stored.SIBLING))
         return records + self._forgetting_sibling(standby_id)
+
+    def _forgetting_loss(self, cluster_id: str) -> list[MetadataRecord]:
+        key = f"{stored.LOST_STANDBY}{cluster_id}"
+        return [value_record(key, None)] if key in standby_values(self.image) else []
 
     def _forgetting_sibling(self, cluster_id: str) -> list[MetadataRecord]:
         if cluster_id not in stored.values_under(self.image, stored.SIBLING):
@@ -287,7 +297,7 @@ class StandbyCommands:
         if present.id not in (command.get("replaces", present.id), command["lease"]):
             raise _rejected("The standby's lease has changed since it sent this request.")
         lease = present._replace(id=str(command["lease"])[:CLUSTER_ID_LENGTH_MAX], renewed_ms=self.now_ms)
-        records = [lease.record(standby_id), *lease_offset_records(self.image, standby_id, {})]
+        records = [lease.record(standby_id), *lease_offset_records(self.image, standby_id, {}), *self._forgetting_loss(standby_id)]
         return [*records, *self._servers_records(standby_id, command), *self._forgetting_sibling(standby_id)]
 
     def _servers_records(self, standby_id: str, command: Json) -> list[MetadataRecord]:

@@ -45,7 +45,7 @@ async def check_standby(readings: Readings, line: Line) -> None:
 def has_standby_role(status: StandbyStatus) -> bool:
     """False for a primary that neither has a standby nor was one."""
     return not status.accepts_writes or bool(
-        status.standbys or status.standby_troubles or status.peer_id or status.warnings or status.problem
+        status.renewals_ms or status.standby_troubles or status.peer_id or status.warnings or status.problem
     )
 
 
@@ -101,6 +101,11 @@ def _of_primary(status: StandbyStatus, now_ms: int) -> Iterator[Problem]:
         if standby_id not in troubles and now_ms - renewed_ms > POINT_AGE_MS_MAX:
             title = f"Standby {standby_id} has been silent for {duration_text(now_ms - renewed_ms)}"
             yield Problem(Level.WARNING, title, "It is down or cut off, and lacks the records written since.", _STATUS)
+    for standby_id, renewed_ms in sorted((status.lost_standbys or {}).items()):
+        if standby_id not in troubles:
+            title = f"Standby {standby_id} has been away for {duration_text(now_ms - renewed_ms)}, and its lease has expired"
+            detail = "Start it, and run `odradek standby rejoin` for it. If it is gone for good, remove it."
+            yield Problem(Level.WARNING, title, detail, ("standby", "remove", standby_id, "--dry-run"))
 
 
 def _attached_standbys(status: StandbyStatus) -> dict[str, int]:

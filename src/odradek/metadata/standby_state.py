@@ -66,6 +66,8 @@ STANDBY_SERVERS: Final = "standby.servers."
 SIBLING: Final = "sibling."
 # The prefix of the standbys whose promotion does not stop this cluster: an operator has removed them, or resumed the writes by force.
 DISMISSED_STANDBY: Final = "dismissed.standby."
+# The prefix of the standbys whose lease has expired, with its last renewal. They are reported until they rejoin or are removed.
+LOST_STANDBY: Final = "lost.standby."
 # A cluster stops reporting another primary after this long without contact.
 OTHER_PRIMARY_MS_MAX: Final = 60_000
 # `odradek up --join` reserves a node id with such a topic.

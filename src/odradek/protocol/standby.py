@@ -123,6 +123,8 @@ class StandbyStatus:
     standbys: Mapping[str, int] | None = None
     # The `trouble` that this primary's standbys have reported, by cluster id. A halted one may have no lease.
     standby_troubles: Mapping[str, str] | None = None
+    # The last renewal of each lease that has expired, until that standby rejoins or is removed.
+    lost_standbys: Mapping[str, int] | None = None
     # Whether one of the standbys is the predecessor, and has not rejoined yet.
     awaits_predecessor: bool = False
     # Whether one of them has not renewed its lease since the queried node started.
@@ -147,6 +149,11 @@ class StandbyStatus:
     trimmed_topics: tuple[str, ...] = ()
     # Whether `odradek cluster fork` has made this cluster. The forks of 0.6.0 do not report that.
     is_fork: bool = False
+
+    @property
+    def renewals_ms(self) -> dict[str, int]:
+        """When each standby last renewed its lease, including those whose lease has expired."""
+        return {**(self.lost_standbys or {}), **(self.standbys or {})}
 
     @property
     def accepts_writes(self) -> bool:

@@ -65,6 +65,7 @@ def standby_status(image: MetadataImage, cluster_id: str, now_ms: int) -> Standb
     is_primary = state.role == stored.PRIMARY
     is_restored = stored.is_restored_standby(image)
     leases = leases_of(image)
+    lost = stored.values_under(image, stored.LOST_STANDBY) if is_primary else {}
     later = None if point_ms is None else later_point(image)
     others = stored.other_primaries(image, now_ms) if is_primary else []
     return StandbyStatus(
@@ -86,6 +87,7 @@ def standby_status(image: MetadataImage, cluster_id: str, now_ms: int) -> Standb
         was_planned=state.was_planned,
         is_predecessor_stopped=state.is_predecessor_stopped,
         standbys={standby_id: lease.renewed_ms for standby_id, lease in leases.items()},
+        lost_standbys={standby_id: int(renewed_ms) for standby_id, renewed_ms in lost.items() if standby_id not in leases},
         standby_troubles=reported_troubles(image, now_ms) if is_primary else {},
         awaits_predecessor=not all(lease.is_attached for lease in leases.values()),
         later_point_ms=None if later is None else later.point_ms,

@@ -31,9 +31,11 @@ async def back_up_east(pair: Pair) -> SimulatedDisk:
     return backup
 
 
-async def restore_east(pair: Pair, backup: SimulatedDisk) -> None:
+async def restore_east(pair: Pair, backup: SimulatedDisk, *, is_soon: bool = False) -> None:
+    """With `is_soon`, the clock has not caught up with the generations of the failovers."""
     await pair.east.stop()
-    generation = max(generation_at(pair.world.around.clock.now_ms()), (await pair.west.status()).generation + 5_000)
+    distance = -1_500 if is_soon else 5_000
+    generation = max(generation_at(pair.world.around.clock.now_ms()), (await pair.west.status()).generation + distance)
     pair.east.nodes[0].disk = backup
     backup.mount().write_bytes(f"/data/{RESTORE_MARKER}", f"{generation}\n".encode(), sync=True)
     await pair.east.start()
@@ -169,8 +171,8 @@ def test_old_primary_that_is_restored_before_it_was_stopped_is_stopped():
     pair.run(scenario)
 
 
-@pytest.mark.parametrize("has_failed_back", [False, True])
-def test_old_primary_that_is_restored_later_is_reported_and_can_rejoin(has_failed_back):
+@pytest.mark.parametrize(("has_failed_back", "is_soon"), [(False, False), (True, False), (True, True)])
+def test_old_primary_that_is_restored_later_is_reported_and_can_rejoin(has_failed_back, is_soon):
     pair = Pair()
 
     async def scenario():
@@ -183,7 +185,7 @@ def test_old_primary_that_is_restored_later_is_reported_and_can_rejoin(has_faile
             await switch(pair.east, pair.west)
             await switch(pair.west, pair.east)
         await write(pair.west, "new")
-        await restore_east(pair, backup)
+        await restore_east(pair, backup, is_soon=is_soon)
         await write(pair.east, "after the restore")
         await until_both_report(pair)
 

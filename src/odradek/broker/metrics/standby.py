@@ -23,10 +23,10 @@ OTHER_PRIMARY: Final = Metric(
 
 def standby_families(image: MetadataImage, now_ms: int) -> Iterator[Family]:
     status = standby_status(image, "", now_ms)
-    if status.accepts_writes and not status.standbys and status.promoted_ms is None and not status.other_primary_id:
+    if status.accepts_writes and not status.renewals_ms and status.promoted_ms is None and not status.other_primary_id:
         return
     yield ROLE, [((status.role,), 1)]
-    yield LEASE_AGE, [((escaped(name),), max(0, now_ms - renewed_ms) / 1_000) for name, renewed_ms in (status.standbys or {}).items()]
+    yield LEASE_AGE, [((escaped(name),), max(0, now_ms - renewed_ms) / 1_000) for name, renewed_ms in status.renewals_ms.items()]
     if status.accepts_writes:
         yield OTHER_PRIMARY, [((), int(bool(status.other_primary_id)))]
     if status.role == STANDBY:

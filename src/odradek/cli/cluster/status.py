@@ -85,7 +85,7 @@ async def _status(cluster: ClusterView) -> ClusterStatus:
     warnings = await redundancy_warnings(cluster, listing, quorum, found)
     problems += await cluster.broker_problems(listing, quorum)
     standby = await cluster.standby_status(min(found.brokers)) if found.brokers else None
-    if standby is not None and standby.accepts_writes and not standby.standbys and not standby.peer_servers and not standby.warnings:
+    if standby is not None and standby.accepts_writes and not (standby.renewals_ms or standby.peer_servers or standby.warnings):
         standby = None
     return ClusterStatus(listing, quorum, partitions_count, incomplete_partitions(found), warnings, problems, standby)
 

@@ -22,7 +22,7 @@ def run(options: argparse.Namespace) -> int:
     async def remove(admin: AdminClient) -> Report:
         status = await required_status(admin)
         predecessors = [status.peer_id] if status.watches_predecessor else []
-        known = sorted({*(status.standbys or {}), *predecessors, *(status.sibling_ids if status.accepts_writes else ())})
+        known = sorted({*status.renewals_ms, *predecessors, *(status.sibling_ids if status.accepts_writes else ())})
         if options.standby not in known:
             help_line = f"its standbys are {', '.join(known)}" if known else "it has none; select the primary with --context"
             raise CommandFailed(f"cluster {options.standby} is not a standby of cluster {status.cluster_id}", help_line=help_line)

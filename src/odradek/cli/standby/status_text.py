@@ -30,6 +30,11 @@ def _primary_lines(status: StandbyStatus, now_ms: int) -> Iterator[str]:
             yield f"the old primary {standby_id} has not rejoined"
         else:
             yield f"standby {standby_id} last renewed its lease {duration_text(max(0, now_ms - renewed_ms))} ago"
+    for standby_id, renewed_ms in sorted((status.lost_standbys or {}).items()):
+        yield (
+            f"warning: standby {standby_id} has been away for {duration_text(max(0, now_ms - renewed_ms))}, and its lease has expired; "
+            f"run `odradek standby rejoin` for it, or `odradek standby remove {standby_id}` here"
+        )
     for standby_id, trouble in sorted((status.standby_troubles or {}).items()):
         yield f"warning: standby {standby_id} is {trouble}; `odradek standby status` on that cluster has the cause"
     if status.has_unheard_standby:

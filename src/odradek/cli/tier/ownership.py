@@ -46,7 +46,7 @@ async def read_ownership(admin: AdminClient) -> Ownership:
     if status is None:
         # Such brokers have no standbys, and store no generation.
         return Ownership("", 0, frozenset(), epochs)
-    peers = set(status.standbys or ())
+    peers = set(status.renewals_ms)
     if not status.accepts_writes:
         peers.add(status.peer_id)
     return Ownership(status.cluster_id, status.generation, frozenset(peers), epochs)

@@ -42,7 +42,7 @@ async def copy_notes(admin: AdminClient, topics: Collection[str]) -> list[str]:
 
 
 def away_notes(status: StandbyStatus, now_ms: int) -> list[str]:
-    away_ms = {cluster_id: now_ms - renewed_ms for cluster_id, renewed_ms in (status.standbys or {}).items()}
+    away_ms = {cluster_id: now_ms - renewed_ms for cluster_id, renewed_ms in status.renewals_ms.items()}
     return [
         f"warning: standby {cluster_id} has been away for {age_text(age_ms)}, and keeps its records until it has applied this change"
         for cluster_id, age_ms in sorted(away_ms.items())
