@@ -195,7 +195,7 @@ def widened(values: Sequence[Value]) -> list[Expression]:
 def source_cast(node: FunctionCall, value: Value, default: str) -> Value:
     """Lower a cast to a type that the engine lacks."""
     match node.arguments:
-        case [_, Literal(str(text))] if (target := parse_source_type(text)).name in ("float4", "char", "citext", "uuid"):
+        case [_, Literal(str(text))] if (target := parse_source_type(text)).name in ("float4", "char", "citext", "uuid", "enum"):
             pass
         case _:
             raise NotSupported("This cast is not supported.", node.position)
@@ -206,6 +206,11 @@ def source_cast(node: FunctionCall, value: Value, default: str) -> Value:
     text_sql_type = ArrayType(STRING) if target.is_array else STRING
     keeps_padding = own == target.name == "char" and value.is_array == target.is_array
     text_node = cast_node(value.node if keeps_padding else casts.explicit_cast(value, text_sql_type), text_sql_type)
+    if target.name == "enum":
+        if own not in (*PLAIN_TEXT, UNKNOWN):
+            raise NotSupported("Only text can be cast to an enum.", node.position)
+        casts.check_labels(value._replace(sql_type=text_sql_type), target._replace(has_all_labels=True))
+        return Value(text_node, target._replace(has_all_labels=True))
     if target.name == "uuid":
         return Value(casts.constant_of(Value(text_node, sql_type=text_sql_type), target.element), target)
     if target.length is not None:

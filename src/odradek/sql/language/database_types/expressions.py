@@ -83,7 +83,7 @@ class SourceTyper:
         if isinstance(node, ast.Cast) and self._functions.dialect.is_standard:
             node = self._with_item_casts(node)
         values = list(map(self.value, children(node)))
-        if isinstance(node, ast.Comparison | ast.InList):
+        if isinstance(node, ast.Comparison | ast.InList) or (isinstance(node, FunctionCall) and node.name in ("ANY", "ALL")):
             names = set(map(name_of, values))
             values = [_without_unknown_cast(value, names) for value in values]
         result = self._function(node, values) if isinstance(node, FunctionCall) else self._operator(node, values)
@@ -394,8 +394,10 @@ def _without_unknown_cast(value: Value, operand_types: set[str]) -> Value:
     """Accept a cast to another operand's type, such as `inet`. Any name is taken to be that of an enum, because the binder lacks those."""
     match value.node:
         case FunctionCall(ast.UNKNOWN_CAST, (constant, Literal(str(message)), Literal(str(hint)), Literal(str(name)))):
-            if operand_types.isdisjoint(("enum", name)):
+            if operand_types.isdisjoint(("enum", name.removesuffix("[]").rpartition(".")[2])):
                 raise UnknownType(message, value.node.position, hint or None)
+            if name.endswith("[]"):
+                return Value(constant, sql_type=ArrayType(STRING), is_constant=True, has_columns=False)
             return Value(constant, sql_type=STRING, is_constant=True, has_columns=False)
     return value
 

@@ -28,6 +28,26 @@ def nodes_of(root: Node) -> Iterator[Node]:
             pending += current
 
 
+def with_nodes_replaced(tree: NodeT, replacement: Callable[[Node], Node | None]) -> NodeT:
+    """Like `rewrite`, but it enters subqueries, and keeps the objects that have not changed."""
+
+    def changed(value: Any) -> Any:
+        if type(value) is tuple:
+            items = tuple(map(changed, value))
+            return value if all(new is old for new, old in zip(items, value, strict=True)) else items
+        if not isinstance(value, Node):
+            return value
+        if (replaced := replacement(value)) is not None:
+            return replaced
+        changes = {name: new for name in field_names(value) if (new := changed(getattr(value, name))) is not getattr(value, name)}
+        if changes and isinstance(value, Statement):
+            changes["text"] = ""
+        return dataclasses.replace(value, **changes) if changes else value
+
+    result: NodeT = changed(tree)
+    return result
+
+
 def with_fixed_clock(tree: NodeT, now_us: int) -> NodeT:
     """Replace each `now()` of the standard dialect with the time of the statement."""
     now = FunctionCall("NOW", ())

@@ -2,16 +2,38 @@
 
 from __future__ import annotations
 
+import operator
 import re
+from collections.abc import Callable
 from typing import Final
 
 from odradek.sql.errors import SqlError
-from odradek.sql.language.syntax.expressions import Arithmetic, Cast, Expression, FunctionCall, Literal, Unary
-from odradek.sql.language.types.sql_types import BIGINT, INTEGER
+from odradek.sql.language.syntax.expressions import (
+    Arithmetic,
+    Case,
+    Cast,
+    Comparison,
+    Expression,
+    FunctionCall,
+    IsNull,
+    Literal,
+    Logical,
+    Not,
+    Unary,
+)
+from odradek.sql.language.types.sql_types import BIGINT, BOOLEAN, INTEGER
 from odradek.sql.sqlstates import DIVISION_BY_ZERO, OUT_OF_RANGE
 
 _COUNT_MAX: Final = (1 << 63) - 1
 _INTEGER_TEXT: Final = re.compile(r"\s*[+-]?[0-9]{1,19}\s*")
+_COMPARISONS: Final[dict[str, Callable[[int, int], bool]]] = {
+    "=": operator.eq,
+    "<>": operator.ne,
+    "<": operator.lt,
+    "<=": operator.le,
+    ">": operator.gt,
+    ">=": operator.ge,
+}
 
 
 def row_count(node: Expression, clause: str) -> int | None:
@@ -43,7 +65,39 @@ def _value(node: Expression, clause: str) -> int | None:
             if node.name == "COALESCE":
                 return next(iter(counts), None)
             return min(counts, default=None) if node.name == "LEAST" else max(counts, default=None)
-    raise SqlError(f"{clause} needs an integer literal.", node.position, "Arithmetic on integers and parameters works too.")
+        case FunctionCall("NULLIF", (first, second)):
+            kept = row_count(first, clause)
+            return None if kept == row_count(second, clause) else kept
+        case Case(subject, whens, default):
+            for when in whens:
+                if _truth(when.condition if subject is None else Comparison("=", subject, when.condition), clause):
+                    return row_count(when.result, clause)
+            return None if default is None else row_count(default, clause)
+    raise SqlError(f"{clause} needs an integer literal.", node.position, "Arithmetic and CASE on integers and parameters work too.")
+
+
+def _truth(node: Expression, clause: str) -> bool | None:
+    match node:
+        case Literal(None):
+            return None
+        case Literal(bool(truth)):
+            return truth
+        case Cast(operand, sql_type) if sql_type == BOOLEAN:
+            return _truth(operand, clause)
+        case Not(operand):
+            negated = _truth(operand, clause)
+            return None if negated is None else not negated
+        case IsNull(operand, is_negated):
+            return (row_count(operand, clause) is None) != is_negated
+        case Comparison(sign) if sign in _COMPARISONS:
+            left, right = row_count(node.left, clause), row_count(node.right, clause)
+            return None if left is None or right is None else _COMPARISONS[sign](left, right)
+        case Logical(junction):
+            decisive = junction == "OR"
+            first = _truth(node.left, clause)
+            second = first if first is decisive else _truth(node.right, clause)
+            return decisive if second is decisive else None if None in (first, second) else not decisive
+    raise SqlError(f"{clause} needs an integer literal.", node.position, "A condition here can only test integers and booleans.")
 
 
 def _computed(node: Arithmetic, left: int, right: int) -> int:

@@ -324,11 +324,15 @@ class StandardParser(ExpressionParser):
         constant = operand.operand if isinstance(operand, ast.Cast) and operand.type == t.STRING else operand
         if not isinstance(constant, Literal | ast.Parameter):
             raise error
-        if self._cursor.accept("."):
-            self._cursor.name()
-        name = self._cursor.peek(-1).key.lower()
+        cursor = self._cursor
+        parts = [cursor.peek(-1)]
+        if cursor.accept("."):
+            cursor.name()
+            parts.append(cursor.peek(-1))
+        names = [part.unquoted if part.kind == "quoted" else part.text.lower() for part in parts]
+        name = ".".join(names) + "[]" * cursor.accept("[", "]")
         arguments = (constant, *(Literal(text, t.STRING) for text in (error.message, error.hint or "", name)))
-        return FunctionCall(ast.UNKNOWN_CAST, arguments, position=error.position)
+        return self._labelled(FunctionCall(ast.UNKNOWN_CAST, arguments, position=error.position), names[-1], is_kept=False)
 
     def _source_cast(self, operand: Expression, name: str, source_type: str) -> Expression:
         label, is_kept = self._label(operand)

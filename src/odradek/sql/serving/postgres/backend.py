@@ -10,9 +10,11 @@ from dataclasses import replace
 from functools import partial
 from typing import Final, TypeVar, final
 
+from odradek.changes.structure import DataType
 from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.databases import DatabaseSource
 from odradek.sql.language.expressions.standard_casts import UntypedParameter
+from odradek.sql.language.functions.registry import Functions
 from odradek.sql.language.functions.standard.text_forms import type_name
 from odradek.sql.language.syntax import statements
 from odradek.sql.language.syntax.expressions import Cast, Expression, FunctionCall, Literal
@@ -21,7 +23,7 @@ from odradek.sql.language.syntax.parser import StatementText, split_statements
 from odradek.sql.language.syntax.queries import Query, SourceRef
 from odradek.sql.language.syntax.tokens import scan
 from odradek.sql.language.types.schema import Column
-from odradek.sql.language.types.sql_types import BIGINT, INTEGER, STRING, TIMESTAMP_TZ, SqlType
+from odradek.sql.language.types.sql_types import BIGINT, INTEGER, STRING, TIMESTAMP_TZ, ArrayType, SqlType
 from odradek.sql.results import Answer, Rows
 from odradek.sql.runtime.ddl.table_types import check_insertable
 from odradek.sql.runtime.server.settings import OWN_WRITES, SESSION_POSITION
@@ -49,10 +51,14 @@ from odradek.sql.serving.postgres.copy_in import CopyLoader
 from odradek.sql.serving.postgres.declared_types import DeclaredTypes
 from odradek.sql.serving.postgres.definitions import SessionDefinitions
 from odradek.sql.serving.postgres.differences import difference_notices
+from odradek.sql.serving.postgres.enum_casts import has_unknown_cast, with_enum_casts
+from odradek.sql.serving.postgres.guarded_casts import without_unreachable_casts
 from odradek.sql.serving.postgres.home_source import HomeSource
 from odradek.sql.serving.postgres.messages import PostgresError
+from odradek.sql.serving.postgres.parameter_uses import inference_queries, text_parameters, unnested_parameters, with_typed_unnest
 from odradek.sql.serving.postgres.parameter_values import (
     BIGINT_OID,
+    BOOLEAN_OID,
     INET_OID_BY_TEXT_OID,
     TEXT_OID,
     UNSPECIFIED,
@@ -61,6 +67,7 @@ from odradek.sql.serving.postgres.parameter_values import (
     inferred_oids,
     placeholder,
     standard_parameter,
+    truth_of,
     widened,
 )
 from odradek.sql.serving.postgres.portal import Portal, Prepared
@@ -255,16 +262,37 @@ class Backend:
         if len(oids) > 0xFFFF:
             raise PostgresError(messages.LIMIT_EXCEEDED, "a statement may have 65,535 parameters")
         unspecified = frozenset(number for number, oid in enumerate(oids, 1) if oid in UNSPECIFIED)
-        inferred = {number: BIGINT_OID for number, _, _ in await self.thread.parse(text, commands.count_parameters, text)}
+        inferred = await self.thread.parse(text, _count_oids, text)
         query = command.query if isinstance(command, Declare | CopyOut) else command
         if isinstance(query, EngineCommand) and query.first_word not in _DEFINITION_WORDS:
             statement = await self._parsed(query, None)
             if unspecified and (isinstance(statement, statements.InsertValues) or not self.settings.dialect.is_standard):
                 inferred |= inferred_oids(statement, await self._column_types(statement))
+            elif unspecified and isinstance(statement, statements.QueryStatement):
+                inferred |= await self._unnested_oids(statement, oids)
         elif isinstance(query, CatalogQuery):
             inferred |= process_id_oids(query.text) | cast_oids(query.text)
         oids = [inferred.get(number, TEXT_OID) if number in unspecified else oid for number, oid in enumerate(oids, 1)]
         return Prepared(text, command, oids, unspecified)
+
+    async def _unnested_oids(self, statement: statements.QueryStatement, oids: Sequence[int]) -> dict[int, int]:
+        """The array types that the other places of `unnest`'s parameters imply. A client need not describe its statement."""
+        unnested = unnested_parameters(statement)
+        if not unnested:
+            return {}
+        untyped = {number: UntypedParameter(f"${number}") for number in range(1, len(oids) + 1)}
+        values = [Literal(parameter, STRING) for parameter in untyped.values()]
+        for query in inference_queries(statement.query):
+            # Without its type, `unnest` returns text, which later parts of the query may reject.
+            with suppress(SqlError):
+                await self._columns_of(bind(self._with_enum_casts(statements.QueryStatement(query)), values))
+            if all(untyped[number].inferred for number in unnested & untyped.keys()):
+                break
+        return {
+            number: postgres_type(parameter.inferred, is_uuid=parameter.is_uuid and not self._search_path.is_default).oid
+            for number, parameter in untyped.items()
+            if number in unnested and isinstance(parameter.inferred, ArrayType)
+        }
 
     def parameter(self, prepared: Prepared, number: int, data: bytes | None, *, is_binary: bool) -> Expression:
         oid, is_typed, dialect = prepared.oids[number - 1], number not in prepared.inferred, self.settings.dialect
@@ -301,7 +329,8 @@ class Backend:
                 count = "0" if commands.is_whole_count(text, start, end) else "NULL"
             else:
                 value = values[number - 1] if 1 <= number <= len(values) else None
-                count = _count(value, number, allows_null=self.settings.dialect.is_standard)
+                is_condition = commands.is_count_condition(text, start, end)
+                count = _condition(value, number) if is_condition else _count(value, number, allows_null=self.settings.dialect.is_standard)
             text = f"{text[:start]} {count:<{max(0, end - start - 1)}}{text[end:]}"
         piece = command.text._replace(text=text)
         statement = self._search_path.resolve(self._session.parse(piece), piece, command.qualified, self._temporary.views)
@@ -315,7 +344,27 @@ class Backend:
         elif isinstance(statement, statements.QueryStatement):
             fixed = with_fixed_calls(statement if statement.query.emit else _with_statement_time(statement, piece), self._session_value)
             statement = statement if fixed is statement else replace(fixed, text="")
+        if isinstance(statement, statements.QueryStatement | statements.Explain):
+            statement = self._with_enum_casts(with_typed_unnest(statement, oids))
+            # A description needs every cast, to infer the types of the parameters.
+            if not any(isinstance(value, Literal) and isinstance(value.value, UntypedParameter) for value in values):
+                statement = without_unreachable_casts(statement, values, self._functions)
         return bind(statement, values)
+
+    def _functions(self) -> Functions:
+        environment = self._session.permissions.environment(self._session.settings)
+        return environment.functions.with_settings(self.settings.dialect.settings)
+
+    def _with_enum_casts(self, statement: StatementT) -> StatementT:
+        if self._home is None or self._source_views is None or not has_unknown_cast(statement):
+            return statement
+        types: list[DataType] = [described for view in self._source_views.used_by(statement) for described in view.structure.types]
+        for node in nodes_of(statement):
+            table = self._session.catalog.sources.get(node.full_name) if isinstance(node, SourceRef) else None
+            described = None if table is None else self._home.described(table)
+            if described is not None and described.structure is not None:
+                types += described.structure.types
+        return with_enum_casts(statement, types)
 
     def _session_value(self, call: FunctionCall) -> tuple[object, SqlType] | None:
         match call:
@@ -359,7 +408,7 @@ class Backend:
             Literal(untyped[number], STRING) if number in untyped else self.parameter(prepared, number, counts.get(number), is_binary=False)
             for number in range(1, len(prepared.oids) + 1)
         ]
-        parse = partial(self._parsed, command, values)
+        parse = partial(self._parsed, command, values, prepared.oids)
         try:
             columns = await self._columns_of(await parse())
         except SqlError:
@@ -371,7 +420,13 @@ class Backend:
                 columns = await self._columns_of(await parse())
         # Release 0.4 described a uuid as text, but its sessions could not search a source.
         has_uuids = not self._search_path.is_default
+        texts: set[int] = set()
+        if any(prepared.text.count(f"${number}") > 1 for number in untyped):
+            texts = text_parameters(await self._parsed(command, None))
         for number, parameter in untyped.items():
+            if number in texts:
+                prepared.oids[number - 1] = TEXT_OID
+                continue
             prepared.oids[number - 1] = postgres_type(parameter.inferred or STRING, is_uuid=parameter.is_uuid and has_uuids).oid
             if parameter.is_address and self._home is not None:
                 prepared.oids[number - 1] = INET_OID_BY_TEXT_OID.get(prepared.oids[number - 1], prepared.oids[number - 1])
@@ -725,6 +780,22 @@ def _call_count(statement: statements.Statement) -> int:
 
 def _size(prepared: Prepared) -> int:
     return len(prepared.text) + 8 * len(prepared.oids)
+
+
+def _count_oids(text: str) -> dict[int, int]:
+    places = commands.count_parameters(text)
+    return {number: BOOLEAN_OID if commands.is_count_condition(text, start, end) else BIGINT_OID for number, start, end in places}
+
+
+def _condition(value: Expression | None, number: int) -> str:
+    """The text that replaces a boolean parameter of LIMIT, OFFSET or FETCH."""
+    value = value.operand if isinstance(value, Cast) else value
+    if isinstance(value, Literal) and value.value is None:
+        return "NULL"
+    truth = truth_of(value) if isinstance(value, Literal) else None
+    if truth is None:
+        raise PostgresError(messages.INVALID_VALUE, f"a condition in LIMIT or OFFSET needs a boolean, but parameter ${number} is not one")
+    return str(truth)
 
 
 def _count(value: Expression | None, number: int, *, allows_null: bool) -> str:

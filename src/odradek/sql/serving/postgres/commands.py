@@ -62,8 +62,15 @@ _UNSUPPORTED: Final = {
     **dict.fromkeys(("GRANT", "REVOKE"), "Permissions are Kafka ACLs. Use `odradek acl`."),
     "COMMENT ON": "In dbt, turn persist_docs off.",
 }
-_COUNT_STARTS: Final = ("(", "CAST", "LEAST", "GREATEST", "COALESCE")
+_COUNT_STARTS: Final = ("(", "CAST", "LEAST", "GREATEST", "COALESCE", "NULLIF", "CASE")
 _COUNT_SYMBOLS: Final = (")", "+", "-", "*", "/", "%", "::", "NULL")
+_CONDITION_STARTS: Final = ("WHEN", "AND", "OR", "NOT")
+_CONDITION_ENDS: Final = ("THEN", "AND", "OR")
+# These are part of a count only inside parentheses or CASE.
+_COUNT_INNER_KEYS: Final = (
+    *(*_CONDITION_STARTS, "THEN", "ELSE", "END", "IS", "TRUE", "FALSE"),
+    *(",", "=", "<>", "!=", "<", "<=", ">", ">="),
+)
 _ESCAPE: Final = re.compile(r"\\(u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|x[0-9a-fA-F]{1,2}|[0-7]{1,3}|.)", re.DOTALL)
 _ESCAPED: Final = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t"}
 
@@ -495,6 +502,22 @@ def is_whole_count(text: str, start: int, end: int) -> bool:
     return follows_keyword and not text[end:].lstrip().startswith(("+", "-", "*", "/", "%"))
 
 
+def is_count_condition(text: str, start: int, end: int) -> bool:
+    """Whether one of the `count_parameters` is a boolean, as in `LIMIT CASE WHEN $1 THEN 1 END`."""
+    before = [token.key for token in scan(text[:start]) if token.kind != "comment" and token.key not in ("(", "")]
+    after = next((token.key for token in scan(text[end:]) if token.kind != "comment" and token.key != ")"), "")
+    if before[-1] not in _CONDITION_STARTS or after not in _CONDITION_ENDS:
+        return False
+    # In `CASE n WHEN $1 THEN`, the parameter is an integer.
+    are_searched = []
+    for key, following in pairwise(before):
+        if key == "CASE":
+            are_searched.append(following == "WHEN")
+        elif key == "END" and are_searched:
+            are_searched.pop()
+    return are_searched[-1:] == [True]
+
+
 def _parameters_of_count(tokens: Sequence[Token], start: int) -> list[tuple[int, int, int]]:
     """Those of the constant expression at `start`. A column named `offset` is not followed by one."""
     first = tokens[start]
@@ -503,10 +526,10 @@ def _parameters_of_count(tokens: Sequence[Token], start: int) -> list[tuple[int,
     found, depth = [], 0
     for index in range(start, len(tokens)):
         token = tokens[index]
-        depth += (token.key == "(") - (token.key == ")")
+        depth += (token.key in ("(", "CASE")) - (token.key in (")", "END"))
         is_type = tokens[index - 1].key == "::" or (depth > 0 and "AS" in (token.key, tokens[index - 1].key))
         is_part = token.kind in ("parameter", "integer") or token.key in (*_COUNT_STARTS, *_COUNT_SYMBOLS) or is_type
-        if depth < 0 or not (is_part or (depth > 0 and token.key == ",")):
+        if depth < 0 or not (is_part or token.key == "END" or (depth > 0 and token.key in _COUNT_INNER_KEYS)):
             break
         if token.kind == "parameter":
             # ksqlDB's dialect has no cast here.

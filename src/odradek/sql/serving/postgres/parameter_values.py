@@ -26,6 +26,7 @@ from odradek.sql.serving.postgres.text_to_binary import address_text
 UNSPECIFIED: Final = (0, 705)
 TEXT_OID: Final = SCALAR_TYPES["STRING"].oid
 BIGINT_OID: Final = SCALAR_TYPES["BIGINT"].oid
+BOOLEAN_OID: Final = SCALAR_TYPES["BOOLEAN"].oid
 INET_OID_BY_TEXT_OID: Final = {TEXT_OID: 869, SCALAR_TYPES["STRING"].array_oid: 1041}
 # The types inet and cidr, and their arrays.
 _ADDRESS_OIDS: Final = (869, 650)
@@ -156,6 +157,16 @@ def _standard_type(oid: int) -> SqlType:
     if oid not in _STANDARD_TYPE_BY_OID:
         raise PostgresError(NOT_SUPPORTED, f"a parameter has the type with OID {oid}, which is not supported")
     return _STANDARD_TYPE_BY_OID[oid]
+
+
+def array_type_of(oid: int) -> SqlType | None:
+    """In the standard dialect. None unless it is an array that the engine has."""
+    return _standard_type(oid) if _ITEM_OID_BY_OID.get(oid) in _STANDARD_TYPE_BY_OID else None
+
+
+def truth_of(value: ast.Literal) -> bool | None:
+    """None unless it is a boolean, or the text of one."""
+    return _TRUTH.get(str(value.value).strip().lower())
 
 
 def placeholder(oid: int) -> ast.Expression:

@@ -32,7 +32,15 @@ class UnusableView(SqlError):
     sqlstate = NOT_SUPPORTED
 
     def __init__(self, view: CatalogView, reason: str) -> None:
-        super().__init__(f"The view {view.collection} cannot be read here: {reason.rstrip('.')}.", hint="Query it in its database.")
+        hint = "Query it in its database."
+        if view.is_materialized and view.definition:
+            name = string_literal(f"{quoted(view.schema)}.{quoted(view.name)}")
+            hint += (
+                " To read current rows here instead of those of its last refresh, "
+                f"run CREATE VIEW replacement AS with the query that SELECT pg_get_viewdef({name}) shows. "
+                f"Then run ALTER VIEW replacement RENAME TO {quoted(view.name)} in the database standard."
+            )
+        super().__init__(f"The view {view.collection} cannot be read here: {reason.rstrip('.')}.", hint=hint)
 
 
 @final

@@ -1,0 +1,82 @@
+"""Gives a parameter one type in all its places, where they would otherwise disagree.
+
+We bind an untyped parameter as a quoted literal, which takes a type from each place separately. PostgreSQL takes it from the first place.
+So in `$1 = '' OR token = $1::uuid` the parameter is text, and after `id = ANY($1)`, `unnest($1)` returns integers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+
+from odradek.sql.language.syntax import expressions as ast
+from odradek.sql.language.syntax.expressions import Cast, Expression, FunctionCall, Literal, Node, Parameter
+from odradek.sql.language.syntax.parameters import NodeT, nodes_of, with_nodes_replaced
+from odradek.sql.language.syntax.queries import AllColumns, Query, Select, SourceRef
+from odradek.sql.language.types.sql_types import STRING, ArrayType
+from odradek.sql.serving.postgres.parameter_values import array_type_of
+from odradek.sql.serving.postgres.result_values import UUID
+
+
+def text_parameters(tree: Node) -> set[int]:
+    """The numbers of the parameters whose first use is a cast to text, or a comparison with a quoted literal."""
+    uses = [node for node in nodes_of(tree) if isinstance(node, Parameter) and node.position is not None]
+    first_uses = {use.number: use.position for use in sorted(uses, key=_place, reverse=True)}
+    return {use.number for use in _uses_as_text(tree) if first_uses.get(use.number) == use.position}
+
+
+def _place(node: Node) -> tuple[int, int]:
+    assert node.position is not None
+    return node.position.line, node.position.column
+
+
+def _uses_as_text(tree: Node) -> Iterator[Parameter]:
+    for node in nodes_of(tree):
+        match node:
+            case ast.Comparison(_, Parameter() as use, Literal(str())) | ast.Comparison(_, Literal(str()), Parameter() as use):
+                yield use
+            case Cast(Parameter() as use) if node.type == STRING and (node.is_text or node.is_varchar):
+                yield use
+
+
+def unnested_parameters(tree: Node) -> set[int]:
+    """The numbers of the parameters that `unnest` takes without a cast."""
+    return {argument.number for node in nodes_of(tree) for argument in _unnested(node) if isinstance(argument, Parameter)}
+
+
+def with_typed_unnest(tree: NodeT, oids: Sequence[int]) -> NodeT:
+    """Cast each of the `unnested_parameters` to its array type, if it has one."""
+
+    def typed(parameter: Parameter) -> Expression:
+        oid = oids[parameter.number - 1] if 1 <= parameter.number <= len(oids) else 0
+        if oid == UUID.array_oid:
+            return FunctionCall(ast.SOURCE_CAST, (parameter, Literal("uuid[]", STRING)), position=parameter.position)
+        array_type = array_type_of(oid)
+        return parameter if array_type is None else Cast(parameter, array_type, position=parameter.position)
+
+    return _with_unnested(tree, typed) if oids and unnested_parameters(tree) else tree
+
+
+def inference_queries(query: Query) -> Iterator[Query]:
+    """Queries whose binding gives the `unnested_parameters` the types of their other places, in the order of the text.
+
+    The binder enters a common table only where it is read, so each one has a query here.
+    """
+    query = _with_unnested(query, lambda _: Cast(Literal(None, None), ArrayType(STRING)))
+    for table in query.ctes:
+        yield Select((AllColumns(),), SourceRef(table.name), ctes=query.ctes)
+    yield query
+
+
+def _unnested(node: Node) -> tuple[Expression, ...]:
+    return node.arguments if isinstance(node, FunctionCall) and node.name in ("EXPLODE", "WITH_ORDINALITY") else ()
+
+
+def _with_unnested(tree: NodeT, replacement: Callable[[Parameter], Expression]) -> NodeT:
+    def changed_call(node: Node) -> Node | None:
+        if not isinstance(node, FunctionCall) or not any(isinstance(argument, Parameter) for argument in _unnested(node)):
+            return None
+        arguments = (replacement(argument) if isinstance(argument, Parameter) else argument for argument in node.arguments)
+        return replace(node, arguments=tuple(arguments))
+
+    return with_nodes_replaced(tree, changed_call)
