@@ -7,7 +7,8 @@ import pytest
 from odradek.base.errors import SettingError
 from odradek.connect.connectors.s3.assumed_role import ASSUME_ROLE, assume_role_arguments
 from odradek.connect.connectors.s3.settings import BucketSettings
-from odradek.connect.connectors.s3.store import store_of
+from odradek.connect.connectors.s3.store import store_failure, store_of
+from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.settings import settings_from
 from tests.connect.scripted_http import Answer, ScriptedServer
 
@@ -38,3 +39,20 @@ def test_objects_are_written_with_the_roles_credentials(monkeypatch):
 def test_role_is_never_ignored(provider):
     with pytest.raises(SettingError, match=r"s3\.credentials\.provider\.class"):
         assume_role_arguments(settings_from(BucketSettings, settings_with(**provider)))
+
+
+@pytest.mark.parametrize(
+    ("status", "code", "expected"),
+    [(503, "ServiceUnavailable", RetriableError), (400, "Throttling", RetriableError), (403, "AccessDenied", ConnectError)],
+)
+def test_a_busy_sts_is_retried_and_a_denied_role_is_not(monkeypatch, status, code, expected):
+    body = f"<ErrorResponse><Error><Code>{code}</Code><Message>no</Message></Error></ErrorResponse>".encode()
+    with ScriptedServer(lambda asked: Answer(status, body)) as server:
+        monkeypatch.setenv("AWS_ENDPOINT_URL_STS", server.url)
+        monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
+        monkeypatch.setenv("AWS_MAX_ATTEMPTS", "1")
+        config = settings_with(**{"class": ASSUME_ROLE}, sts_role_arn=ROLE)
+        config |= {"store.url": server.url, "aws.access.key.id": "USERKEY", "aws.secret.access.key": "secret"}
+        with pytest.raises(Exception, match=code) as raised:
+            store_of(settings_from(BucketSettings, config)).put("object", b"data")
+    assert type(store_failure("the upload failed", raised.value)) is expected

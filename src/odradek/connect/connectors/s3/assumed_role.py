@@ -9,6 +9,7 @@ from typing import Any, Final
 from odradek.base.errors import Misuse, SettingError
 from odradek.base.install_hint import install_command
 from odradek.connect.connectors.s3.settings import BucketSettings
+from odradek.connect.plugin.errors import RetriableError
 
 ASSUME_ROLE: Final = "io.confluent.connect.s3.auth.AwsAssumeRoleCredentialsProvider"
 DEFAULT_PROVIDERS: Final = (
@@ -16,6 +17,9 @@ DEFAULT_PROVIDERS: Final = (
     "com.amazonaws.auth.DefaultAWSCredentialsProviderChain",
     "software.amazon.awssdk.auth.credentials.DefaultCredentialsProvider",
 )
+# The store passes on only the text of a credential provider's error.
+STS_UNAVAILABLE: Final = "STS cannot renew the role's credentials now"
+_TRANSIENT_CODES: Final = frozenset({"Throttling", "ThrottlingException", "RequestLimitExceeded", "RequestTimeout"})
 
 
 def assume_role_arguments(settings: BucketSettings) -> dict[str, str]:
@@ -55,7 +59,12 @@ def credential_provider(settings: BucketSettings) -> Callable[[], Any] | None:
 
     def assume_role() -> dict[str, Any]:
         # obstore's own StsCredentialProvider passes on boto3's time zone object, which the store then rejects.
-        granted = sts.assume_role(**arguments)["Credentials"]
+        try:
+            granted = sts.assume_role(**arguments)["Credentials"]
+        except Exception as error:  # botocore is optional, so its classes are not imported here
+            if _is_transient(error):
+                raise RetriableError(f"{STS_UNAVAILABLE}: {error}") from error
+            raise
         return {
             "access_key_id": granted["AccessKeyId"],
             "secret_access_key": granted["SecretAccessKey"],
@@ -64,3 +73,13 @@ def credential_provider(settings: BucketSettings) -> Callable[[], Any] | None:
         }
 
     return assume_role
+
+
+def _is_transient(error: Exception) -> bool:
+    """Whether STS is throttling, failing or unreachable."""
+    from botocore import exceptions
+
+    if isinstance(error, exceptions.ClientError):
+        status: int = error.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 0)
+        return status >= 500 or status in (408, 429) or error.response.get("Error", {}).get("Code") in _TRANSIENT_CODES
+    return isinstance(error, exceptions.ConnectionError | exceptions.HTTPClientError) and not isinstance(error, exceptions.SSLError)

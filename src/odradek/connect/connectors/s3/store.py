@@ -11,7 +11,7 @@ from urllib.parse import quote
 
 from odradek.base.errors import Misuse, OdradekError, SettingError
 from odradek.base.install_hint import install_command
-from odradek.connect.connectors.s3.assumed_role import credential_provider
+from odradek.connect.connectors.s3.assumed_role import STS_UNAVAILABLE, credential_provider
 from odradek.connect.connectors.s3.settings import BucketSettings
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.tls import Tls
@@ -118,8 +118,9 @@ class RenewingStore:
 
 def store_failure(what: str, error: Exception) -> Exception:
     """A RetriableError if the store is busy or unreachable, and otherwise a ConnectError."""
-    is_transient = _TRANSIENT.search(str(error)) and "InvalidCertificate" not in str(error)
-    return (RetriableError if is_transient else ConnectError)(f"{what}: {reason(str(error))}")
+    text = str(error)
+    is_transient = STS_UNAVAILABLE in text or (_TRANSIENT.search(text) and "InvalidCertificate" not in text)
+    return (RetriableError if is_transient else ConnectError)(f"{what}: {reason(text)}")
 
 
 def _proxy_url(settings: BucketSettings) -> str:
