@@ -21,6 +21,8 @@ from odradek.connect.plugin.prerequisites import CONNECTION_REMEDY, Obstacle, Pr
 _ACCESS_DENIED: Final = 1227
 _MISSING_COLUMN_REMEDY: Final = "Correct its name, or omit it. If the user may not select it, grant that user REFERENCES on its table"
 RETENTION_HOURS_MIN: Final = 24
+# Only Azure Database for MySQL has this variable.
+_AZURE_VARIABLE: Final = "aad_auth_only"
 # The result also has the privileges of active roles. In MariaDB it has the password's hash, so it is never shown.
 _GRANT: Final = re.compile(r"GRANT (.+?) ON (\S+) TO ")
 
@@ -68,9 +70,11 @@ def _check(server: Server, settings: MySqlSettings) -> Prerequisites:
 
 
 def _retention_warnings(server: Server, variables: Mapping[str, str]) -> Iterator[Obstacle]:
-    """Amazon RDS has its own setting, and by default deletes a binlog file as soon as it can."""
+    """By default, Amazon RDS and Azure delete a binlog file as soon as they can. RDS has its own setting, and Azure redefines zero."""
     consequence = "A longer snapshot or outage makes the source read all tables again"
     rds_remedy = f"Run CALL mysql.rds_set_configuration('binlog retention hours', {RETENTION_HOURS_MIN});"
+    remedy = f"Set binlog_expire_logs_seconds to at least {RETENTION_HOURS_MIN * 3_600}"
+    seconds = int(variables.get("binlog_expire_logs_seconds", 0))
     try:
         rows = server.query("SELECT value FROM mysql.rds_configuration WHERE name = 'binlog retention hours'")
     except pymysql.MySQLError as error:
@@ -82,8 +86,9 @@ def _retention_warnings(server: Server, variables: Mapping[str, str]) -> Iterato
             yield Obstacle(f"Amazon RDS retains the binlog for {hours} hours. {consequence}", rds_remedy)
     elif "rdsdbbin" in variables.get("basedir", ""):
         yield Obstacle("the user may not read how long Amazon RDS retains the binlog, and the default is not at all", rds_remedy)
-    elif 0 < (seconds := int(variables.get("binlog_expire_logs_seconds", 0))) < RETENTION_HOURS_MIN * 3_600:
-        remedy = f"Set binlog_expire_logs_seconds to at least {RETENTION_HOURS_MIN * 3_600}"
+    elif seconds == 0 and _AZURE_VARIABLE in variables:
+        yield Obstacle(f"Azure deletes a binlog file as soon as it is unused while binlog_expire_logs_seconds is 0. {consequence}", remedy)
+    elif 0 < seconds < RETENTION_HOURS_MIN * 3_600:
         yield Obstacle(f"the server retains the binlog for {seconds} seconds. {consequence}", remedy)
 
 
