@@ -35,8 +35,10 @@ if TYPE_CHECKING:
     from odradek.connect.cdc.postgres.wal_stream import WalStream
 
 # The commit flushes the WAL, which the server does not send before that. The message itself is not streamed.
+# Amazon Aurora can return an unrelated position for the message, so the position is queried after it.
 _LOG_END: Final = """
-    SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_logical_emit_message(true, 'odradek', ''::text) END
+    SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn()
+        WHEN pg_logical_emit_message(true, 'odradek', ''::text) IS NOT NULL THEN pg_current_wal_insert_lsn() END
         - '0/0'::pg_lsn, set_config('synchronous_commit', 'local', true)"""
 _FLUSHED_END: Final = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END - '0/0'"
 # The text of a standby's snapshot omits the running transactions.
