@@ -49,7 +49,7 @@ _TLS_MODES: Final = ("require", "verify-ca", "verify-full")
 _CLICKHOUSE_TLS_PORTS: Final = (443, 8443)
 _ICEBERG_SETTINGS: Final = (
     "warehouse", "namespace", "token", "credential", "scope", "oauth2-server-uri", "s3.endpoint", "s3.region", "s3.access-key-id",
-    "s3.secret-access-key",
+    "s3.secret-access-key", "rest.sigv4-enabled", "rest.signing-name", "rest.signing-region",
 )  # fmt: skip
 _SECRET_OPTIONS: Final = frozenset({"password", "sslpassword", "api_key", "token", "credential", "s3.secret-access-key", "authorization"})
 _SECRET_SETTINGS: Final = frozenset(

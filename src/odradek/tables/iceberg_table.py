@@ -9,6 +9,7 @@ no snapshot references, which `orphan_files` deletes.
 from __future__ import annotations
 
 import logging
+import re
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, Protocol, final
@@ -64,6 +65,8 @@ TABLE_PROPERTIES: Final = {
     MAX_AGE_PROPERTY: "3600000",
     MIN_COUNT_PROPERTY: "100",
 }
+# The warehouse of Amazon S3 Tables is a table bucket's ARN, or its name in Glue.
+_S3_TABLES_WAREHOUSE: Final = re.compile(r"arn:[\w-]+:s3tables:|(\d+:)?s3tablescatalog/")
 
 
 class OffsetsMoved(OdradekError):
@@ -215,7 +218,8 @@ class IcebergTable:
         properties |= {name.decode(): text.decode() for name, text in (schema.metadata or {}).items()}
         if self.owner is not None:
             properties |= self.owner.properties
-        self.table = self._catalog.create_table_if_not_exists(self._identifier, schema, properties=properties)
+        supported = supported_properties(self._catalog, properties)
+        self.table = self._catalog.create_table_if_not_exists(self._identifier, schema, properties=supported)
         return self.table
 
     def _checked_positions(self, table: Table) -> dict[int, LogPosition]:
@@ -302,6 +306,13 @@ def open_catalog(properties: Mapping[str, str]) -> Catalog:
         # Only the catalog knows whether a named warehouse is local or in S3.
         catalog.properties = DURABLE_IO_PROPERTIES | catalog.properties
     return catalog
+
+
+def supported_properties(catalog: Catalog, properties: Mapping[str, str]) -> dict[str, str]:
+    """The properties for a new table. Amazon S3 Tables expires snapshots itself, but not in a table that has its own retention."""
+    if _S3_TABLES_WAREHOUSE.match(catalog.properties.get("warehouse", "")):
+        return {name: value for name, value in properties.items() if name not in (MAX_AGE_PROPERTY, MIN_COUNT_PROPERTY)}
+    return dict(properties)
 
 
 def ensure_namespace(catalog: Catalog, namespace: str) -> None:

@@ -86,9 +86,11 @@ class ClickHouseWriter:
             return error
         return await self._insert(table, "FORMAT JSONEachRow", {"date_time_input_format": "best_effort", **options}, lines)
 
-    async def insert_blocks(self, table: str, columns: Sequence[str], blocks: Sequence[bytes]) -> None:
+    async def insert_blocks(
+        self, table: str, columns: Sequence[str], blocks: Sequence[bytes], options: Mapping[str, str] = SYNCHRONOUS
+    ) -> None:
         """The values in the blocks must have been checked, so a rejection is the table's fault."""
-        rejection = await self._insert(table, f"({', '.join(map(quoted, columns))}) FORMAT Native", {}, b"".join(blocks))
+        rejection = await self._insert(table, f"({', '.join(map(quoted, columns))}) FORMAT Native", options, b"".join(blocks))
         if rejection is not None:
             raise ConnectError(f"ClickHouse rejected the rows: {rejection}")
 

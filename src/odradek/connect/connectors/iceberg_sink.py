@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from importlib.util import find_spec
 from typing import TYPE_CHECKING, final
 
 from odradek.base.errors import Misuse
@@ -35,6 +36,9 @@ class IcebergSettings:
     iceberg_s3_region: str = setting("The region of the bucket.", default="")
     iceberg_s3_access_key_id: str = setting("The access key.", default="")
     iceberg_s3_secret_access_key: Password | None = setting("The secret key.", default=None)
+    iceberg_rest_sigv4_enabled: bool = setting("Sign the catalog's requests with AWS SigV4, as S3 Tables and Glue require.", default=False)
+    iceberg_rest_signing_name: str = setting("The AWS service in the signature, such as s3tables or glue.", default="")
+    iceberg_rest_signing_region: str = setting("The AWS region in the signature. The default is iceberg.s3.region.", default="")
 
     @property
     def catalog_options(self) -> dict[str, str]:
@@ -49,6 +53,14 @@ class IcebergSettings:
             "s3.access-key-id": self.iceberg_s3_access_key_id,
             "s3.secret-access-key": self.iceberg_s3_secret_access_key,
         }
+        if self.iceberg_rest_sigv4_enabled:
+            options |= {
+                "rest.sigv4-enabled": "true",
+                "rest.signing-name": self.iceberg_rest_signing_name,
+                "rest.signing-region": self.iceberg_rest_signing_region or self.iceberg_s3_region,
+                "client.access-key-id": self.iceberg_s3_access_key_id,
+                "client.secret-access-key": self.iceberg_s3_secret_access_key,
+            }
         return {name: str(value) for name, value in options.items() if value}
 
 
@@ -63,6 +75,10 @@ class IcebergSink(SinkConnector[IcebergSettings]):
             return {"iceberg.catalog": "the catalog is not an HTTP URL"}
         if not settings.iceberg_catalog and not settings.iceberg_warehouse.startswith("/"):
             return {"iceberg.warehouse": "without iceberg.catalog, the warehouse must be the absolute path of a directory"}
+        if (settings.iceberg_rest_signing_name or settings.iceberg_rest_signing_region) and not settings.iceberg_rest_sigv4_enabled:
+            return {"iceberg.rest.sigv4.enabled": "a signing name or region needs rest.sigv4-enabled=true"}
+        if settings.iceberg_rest_sigv4_enabled and find_spec("boto3") is None:
+            return {"iceberg.rest.sigv4.enabled": f"SigV4 needs boto3 on the Connect worker: {install_command('aws')}"}
         return {}
 
     @classmethod

@@ -16,7 +16,7 @@ from odradek.connect.copying.relations import OwnedCopy, Readiness, Relation, Re
 from odradek.connect.copying.state import parse_state
 from odradek.connect.core.copy_settings import CopySettings
 from odradek.connect.plugin.errors import ConnectError, RetriableError
-from odradek.connect.plugin.prerequisites import Obstacle
+from odradek.connect.plugin.prerequisites import Obstacle, UnmetPrerequisite
 from odradek.connect.plugin.row_target import RowTarget
 from odradek.connect.plugin.settings import settings_from
 
@@ -60,7 +60,7 @@ async def check_copy(
         await _check_target(settings, target, present, result)
         return result._replace(identity=await target.identity())
     except (RetriableError, ConnectError) as error:
-        result.problems.append(unusable_target(str(error)))
+        result.problems.append(error.obstacle if isinstance(error, UnmetPrerequisite) else unusable_target(str(error)))
         return result
     finally:
         await target.close()

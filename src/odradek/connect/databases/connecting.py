@@ -102,7 +102,7 @@ class Connections:
                 if (reason := tls_failure(error)) is not None:
                     raise ConnectError(
                         f"cannot connect to {self._address.host} with TLS mode {self._address.tls.mode}: {reason}. "
-                        "Check the server's TLS configuration; a private CA needs tls.ca.file."
+                        "Check the server's TLS configuration; a private CA needs sslrootcert in a URL, or the setting tls.ca.file."
                     ) from error
                 raise
         raise AssertionError("there is at least one attempt")

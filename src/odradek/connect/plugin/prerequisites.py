@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 from odradek.base.java.regex import UNICODE_WORDS, compile_pattern
 from odradek.changes.source_config import pattern_name
 from odradek.connect.data.database_table import Table
+from odradek.connect.plugin.errors import ConnectError
 
 CONNECTION_REMEDY: Final = "Check the host, port, database, user and password, and that the Connect worker can reach the host"
 _NAMED_TABLES_MAX: Final = 3
@@ -27,6 +28,14 @@ class Obstacle(NamedTuple):
 
     def of_table(self, table: Table) -> Obstacle:
         return self._replace(problem=f"{table} cannot be read, because {self.problem}", concerns_tables=True)
+
+
+class UnmetPrerequisite(ConnectError):
+    """An error with its own remedy, which a check shows in place of its advice about the connection."""
+
+    def __init__(self, obstacle: Obstacle) -> None:
+        super().__init__(str(obstacle))
+        self.obstacle = obstacle
 
 
 class Prerequisites(NamedTuple):

@@ -9,6 +9,7 @@ States change with every commit, so they are rows in one table of the database, 
 from __future__ import annotations
 
 import logging
+import re
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -26,7 +27,7 @@ from odradek.connect.connectors.targets import clickhouse_layout as layouts
 from odradek.connect.connectors.targets.clickhouse_layout import DELETED, VERSION, Layout
 from odradek.connect.connectors.targets.fitting import encode_storable
 from odradek.connect.plugin.errors import ConnectError, RetriableError
-from odradek.connect.plugin.prerequisites import Obstacle
+from odradek.connect.plugin.prerequisites import Obstacle, UnmetPrerequisite
 from odradek.connect.plugin.row_target import CannotAlter, Rejection, RowTarget, StoredCopy
 
 log = logging.getLogger("odradek.connect")
@@ -39,6 +40,11 @@ _FIRST_PAGE_ROWS: Final = 100
 _EPOCH_VERSIONS: Final = 1 << 32
 # A read must see the sink's own writes on any replica, and an error must not follow a part of the result.
 _CURRENT: Final = {"select_sequential_consistency": "1", "wait_end_of_query": "1"}
+# Outside ClickHouse Cloud, `select_sequential_consistency` covers only inserts with a quorum, and only if they are not parallel.
+_QUORUM: Final = {"insert_quorum": "auto", "insert_quorum_parallel": "0"}
+_REPLICATED_ENGINE: Final = "ReplicatedReplacingMergeTree"
+_VERSION_MIN: Final = (23, 2)
+_SERVER_VERSION: Final = re.compile(r"(\d+)\.(\d+)[.\d]*")
 _CONNECTION_REMEDY: Final = "Check the host, the HTTP port (8123, or 8443 with TLS), the user and the password"
 
 
@@ -60,6 +66,7 @@ class ClickHouseTarget(RowTarget):
         self._states = quoted(settings.database, STATE_TABLE)
         self._copies: dict[str, _Copy] = {}
         self._buffered_bytes = 0
+        self._is_replicated: bool | None = None
 
     async def open(self) -> None:
         self._writer = ClickHouseWriter(self._settings, retries=1)
@@ -76,7 +83,7 @@ class ClickHouseTarget(RowTarget):
         try:
             engine = await self._engine()
         except (ConnectError, RetriableError) as error:
-            return [Obstacle(str(error).rstrip("."), _CONNECTION_REMEDY)]
+            return [await self._version_obstacle() or Obstacle(str(error).rstrip("."), _CONNECTION_REMEDY)]
         if engine is None:
             database = quoted(self._database)
             return [Obstacle(f"The database {database} does not exist, or the user cannot see it", f"Run CREATE DATABASE {database}")]
@@ -98,12 +105,25 @@ class ClickHouseTarget(RowTarget):
         except (ConnectError, RetriableError) as error:
             privileges = "SELECT, INSERT, ALTER, CREATE TABLE, CREATE VIEW, DROP TABLE, DROP VIEW"
             grant = f"GRANT {privileges} ON {quoted(self._database)}.* TO {quoted(self._settings.username)}"
-            return [Obstacle(str(error).rstrip("."), f"A sink needs ClickHouse 23.2 or later, and {grant}")]
+            return [
+                await self._version_obstacle() or Obstacle(str(error).rstrip("."), f"A sink needs ClickHouse 23.2 or later, and {grant}")
+            ]
         finally:
             for statement in drops:
                 with suppress(ConnectError, RetriableError):
                     await self._run(statement)
         return []
+
+    async def _version_obstacle(self) -> Obstacle | None:
+        """The explanation of a failed statement, if the server is too old. Every version understands this query."""
+        try:
+            content = await self._run("SELECT version()")
+        except (ConnectError, RetriableError):
+            return None
+        version = _SERVER_VERSION.match(content.decode(errors="replace"))
+        if version is None or (int(version[1]), int(version[2])) >= _VERSION_MIN:
+            return None
+        return Obstacle(f"ClickHouse {version[0]} is too old for a sink", f"Upgrade it to {_VERSION_MIN[0]}.{_VERSION_MIN[1]} or later")
 
     async def inspect(self, name: TableName) -> StoredCopy | None:
         location = self.location(name)
@@ -268,21 +288,32 @@ class ClickHouseTarget(RowTarget):
     async def _flush(self) -> None:
         for copy in self._copies.values():
             if copy.blocks:
-                await self._writer.insert_blocks(copy.layout.storage, copy.layout.field_names, copy.blocks)
+                await self._writer.insert_blocks(copy.layout.storage, copy.layout.field_names, copy.blocks, await self._insert_options())
                 copy.blocks.clear()
         self._buffered_bytes = 0
+
+    async def _insert_options(self) -> Mapping[str, str]:
+        if self._is_replicated is None:
+            self._is_replicated = await self._engine() == _REPLICATED_ENGINE
+        return SYNCHRONOUS | _QUORUM if self._is_replicated else SYNCHRONOUS
 
     async def _engine(self) -> str | None:
         """None if the database does not exist. ClickHouse Cloud replaces either engine with its own."""
         found = await self._select(f"SELECT engine FROM system.databases WHERE name = {literal(self._database)}")
         if not found:
             return None
-        return "ReplicatedReplacingMergeTree" if found == [["Replicated"]] else "ReplacingMergeTree"
+        return _REPLICATED_ENGINE if found == [["Replicated"]] else "ReplacingMergeTree"
 
     async def _comment(self, table: str) -> str | None:
         """None if the table does not exist."""
         where = f"database = {literal(self._database)} AND name = {literal(table)}"
-        found = await self._select(f"SELECT comment FROM system.tables WHERE {where}")
+        try:
+            found = await self._select(f"SELECT comment FROM system.tables WHERE {where}")
+        except (ConnectError, RetriableError) as error:
+            # This is a sink's first query. An old server can also reject it with the status 500, which counts as transient.
+            if "HTTP status" in str(error) and (obstacle := await self._version_obstacle()):
+                raise UnmetPrerequisite(obstacle) from error
+            raise
         return found[0][0] if found else None
 
     async def _state(self, token: str) -> tuple[str | None, int]:
@@ -297,7 +328,7 @@ class ClickHouseTarget(RowTarget):
 
     async def _store_state(self, token: str, state: str, version: int) -> None:
         values = ", ".join((layouts.text_literal(token), layouts.text_literal(state), str(version)))
-        await self._run(f"INSERT INTO {self._states} (token, state, version) VALUES ({values})", SYNCHRONOUS)
+        await self._run(f"INSERT INTO {self._states} (token, state, version) VALUES ({values})", await self._insert_options())
 
     async def _select(self, query: str) -> list[list[Any]]:
         content = await self._run(f"{query} FORMAT JSONCompactEachRow", _CURRENT)

@@ -31,7 +31,14 @@ from odradek.connect.plugin.prerequisites import Obstacle
 from odradek.connect.plugin.row_target import Rejection, RowTarget, StoredCopy
 from odradek.tables.catalog import CATALOG_FILE, LOCAL_SCHEME, catalog_properties
 from odradek.tables.catalog_timeouts import set_catalog_timeouts
-from odradek.tables.iceberg_table import KEYED_TOPIC_ID_PROPERTY, TABLE_PROPERTIES, TOPIC_ID_PROPERTY, ensure_namespace, open_catalog
+from odradek.tables.iceberg_table import (
+    KEYED_TOPIC_ID_PROPERTY,
+    TABLE_PROPERTIES,
+    TOPIC_ID_PROPERTY,
+    ensure_namespace,
+    open_catalog,
+    supported_properties,
+)
 from odradek.tables.table_location import CopiedWarehouse, check_own_warehouse, ensure_own_location
 
 log = logging.getLogger("odradek.connect")
@@ -43,6 +50,11 @@ BUFFER_BYTES_MAX: Final = 64 << 20
 # A call has many requests, which each have their own timeout.
 CALL_TIMEOUT_S: Final = 900
 _THREAD_NAME: Final = "odradek-iceberg-sink"
+_UNITY_CATALOG_PATH: Final = "/api/2.1/unity-catalog/"
+_NO_POSITION_DELETES: Final = Obstacle(
+    "Databricks Unity Catalog does not support Iceberg's position deletes, with which a sink applies updates and deletes",
+    "Use another Iceberg catalog, or another kind of target",
+)
 _TRANSIENT: Final = (
     OSError, OperationalError, exceptions.ServerError, exceptions.ServiceUnavailableError, exceptions.CommitFailedException,
     exceptions.CommitStateUnknownException, exceptions.NoSuchTableError, exceptions.AuthorizationExpiredError,
@@ -82,6 +94,8 @@ class IcebergTarget(RowTarget):
             if not (existing.is_dir() and os.access(existing, os.W_OK | os.X_OK)):
                 obstacles.append(Obstacle(f"The Connect worker cannot write to {existing}", "Use another directory"))
             return obstacles
+        if _UNITY_CATALOG_PATH in self._settings.iceberg_catalog:
+            return [*obstacles, _NO_POSITION_DELETES]
         try:
             await self._call(lambda: self._catalog().namespace_exists(self._settings.iceberg_namespace))
         except (ConnectError, RetriableError) as error:
@@ -181,7 +195,8 @@ class IcebergTarget(RowTarget):
         _require_distinct_columns(table)
         catalog, identifier = self._catalog(), self._identifier(table.name)
         ensure_namespace(catalog, identifier[0])
-        created = catalog.create_table(identifier, new_schema(table), properties=TABLE_PROPERTIES | {STATE_PROPERTY: state})
+        properties = supported_properties(catalog, TABLE_PROPERTIES | {STATE_PROPERTY: state})
+        created = catalog.create_table(identifier, new_schema(table), properties=properties)
         if ensure_own_location(created):
             # A REST catalog's storage credentials depend on the location.
             created = catalog.load_table(identifier)

@@ -31,6 +31,11 @@ _SCAN_COUNT: Final = 1_000
 _GLOB_CHARACTER: Final = re.compile(r"[\\*?\[\]]")
 # Redis has no empty hash, and no column has an empty name.
 _ALL_NULL: Final = ("", "")
+_CROSS_SLOT: Final = re.compile(r"CROSSSLOT|same slot")
+_SHARDED_REMEDY: Final = (
+    "For a Redis Cluster, or a managed database with the OSS cluster API, add ?cluster=true to the URL. Otherwise use a database without "
+    "clustering, or keep one table's keys in one slot with a hash tag, such as ?prefix={orders}"
+)
 
 
 @final
@@ -72,12 +77,24 @@ class RedisTarget(RowTarget):
         try:
             # These commands need the same permissions as a write, and change nothing.
             await self._writer.send([command for key in probes for command in (("UNLINK", key), ("HDEL", key, ""), ("HGETALL", key))])
+            for prefix in prefixes:
+                await self._try_transaction(prefix)
             taken = await self._prefixes()
         except (ConnectError, RetriableError) as error:
+            if _CROSS_SLOT.search(str(error)):
+                return [Obstacle("The Redis database is sharded, and rejects a transaction with keys in several slots", _SHARDED_REMEDY)]
             remedy = f"Use the primary, with a user who may read and write the copies' keys and {STATE_PREFIX}*"
             return [Obstacle(str(error).rstrip("."), remedy)]
         overlaps = [obstacle for prefix in prefixes if (obstacle := _overlap(prefix, [*taken, *prefixes]))]
         return overlaps + await self._evictions()
+
+    async def _try_transaction(self, prefix: str) -> None:
+        """Sharded Redis Enterprise looks like a single server until a transaction has keys in several slots. This one changes nothing."""
+        probe = f"{prefix}:odradek-check-{uuid4().hex}"
+        state_key = STATE_PREFIX + probe
+        async with self._writer.batch(is_atomic=True) as batch:
+            await batch.read_watched([state_key], ("HMGET", state_key, "state"))
+            without_errors(await batch.send([("HDEL", key, "") for key in (state_key, f"{probe}-1", f"{probe}-2")]))
 
     async def _evictions(self) -> list[Obstacle]:
         """The sink would not notice an evicted row. A user who may not run INFO is trusted."""

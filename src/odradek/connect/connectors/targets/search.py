@@ -43,6 +43,8 @@ STATE_INDEX: Final = "odradek-sinks"
 PAGE_DOCUMENTS: Final = 1_000
 _META: Final = "odradek_sink"
 _ALIAS_SUFFIX: Final = "-odradek-"
+# It has no hyphen, because Elasticsearch reserves `logs-*-*` and `metrics-*-*` for data streams.
+_TRIAL_SUFFIX: Final = "_odradek_"
 _TOKEN_LENGTH: Final = 16
 _EPOCH_VERSIONS: Final = 1 << 32
 _JSON: Final = {"Content-Type": "application/json"}
@@ -50,6 +52,10 @@ _SCROLL: Final = "10m"
 # The settings that an index keeps when it is recreated.
 _KEPT_SETTINGS: Final = ("analysis", "mapping", "max_result_window", "number_of_replicas", "number_of_shards", "refresh_interval")
 _FAILED_FIELD: Final = re.compile(r"failed to parse field \[(.*?)\] of type \[(\w+)\]")
+
+
+class InvalidRequest(ConnectError):
+    """The cluster has rejected a request for its content, and not for the user's permissions."""
 
 
 @final
@@ -101,7 +107,9 @@ class SearchTarget(RowTarget):
         try:
             await self._request("GET", f"/{STATE_INDEX}/_doc/check", absent=True)
             for index in indexes[:1]:
-                await self._try_index(f"{index}{_ALIAS_SUFFIX}{uuid4().hex[:_TOKEN_LENGTH]}")
+                await self._try_index(f"{index}{_TRIAL_SUFFIX}{uuid4().hex[:_TOKEN_LENGTH]}")
+        except InvalidRequest as error:
+            return [Obstacle(str(error), "Give the copy another name, or correct the cluster's index templates and defaults")]
         except (ConnectError, RetriableError) as error:
             patterns = ", ".join([*(f"{index}*" for index in indexes[:3]), STATE_INDEX])
             return [Obstacle(str(error), f"Let the user manage, read and write indexes such as {patterns}")]
@@ -109,7 +117,7 @@ class SearchTarget(RowTarget):
 
     async def _try_index(self, index: str) -> None:
         await self._request("DELETE", _path(index), absent=True)
-        await self._request("PUT", _path(index), {"settings": {"number_of_shards": 1, "number_of_replicas": 0}})
+        await self._request("PUT", _path(index), {})
         try:
             await self._request("PUT", f"{_path(index)}/_doc/check", {})
         finally:
@@ -275,14 +283,21 @@ class SearchTarget(RowTarget):
 
     async def _new_copy(self, index: str, state: str) -> _Copy:
         if await self._request("GET", f"/{STATE_INDEX}/_mapping", absent=True) is None:
-            body = {"settings": {"number_of_shards": 1, "auto_expand_replicas": "0-1"}, "mappings": {"enabled": False}}
             # Another sink can be faster. Any other error recurs with the state.
             with suppress(ConnectError):
-                await self._request("PUT", f"/{STATE_INDEX}", body)
+                await self._create_state_index()
         former = self._copies.get(index)
         copy = _Copy(index, uuid4().hex[:_TOKEN_LENGTH], epoch=0 if former is None else former.epoch)
         await self._store_state(copy, state)
         return copy
+
+    async def _create_state_index(self) -> None:
+        """Elasticsearch Serverless rejects shard and replica settings, and a cluster that balances zones prescribes the replicas."""
+        body = {"mappings": {"enabled": False}}
+        try:
+            await self._request("PUT", f"/{STATE_INDEX}", body | {"settings": {"number_of_shards": 1, "auto_expand_replicas": "0-1"}})
+        except InvalidRequest:
+            await self._request("PUT", f"/{STATE_INDEX}", body)
 
     async def _start_epoch(self, copy: _Copy, epoch: int) -> None:
         copy.epoch = epoch
@@ -317,7 +332,8 @@ class SearchTarget(RowTarget):
         if response.status == 409:
             raise RetriableError("another task has written the sink's state in the search cluster")
         if response.status >= 300:
-            raise ConnectError(
+            error_class = InvalidRequest if response.status == 400 else ConnectError
+            raise error_class(
                 f"the search cluster rejected {method} {path.partition('?')[0]}: HTTP status {response.status} {response.shown}"
             )
         return decode_json(response.content)
