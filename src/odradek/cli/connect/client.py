@@ -71,6 +71,14 @@ def running_trace(client: ConnectClient, name: str) -> str:
     return trace
 
 
+def source_details(client: ConnectClient, connector: str, route: str) -> dict[str, Any]:
+    """The response of a CDC source's route. It is empty for another connector, and for a worker without the route."""
+    try:
+        return dict(client.ask("GET", "connectors", connector, route))
+    except CommandFailed:
+        return {}
+
+
 def warning_lines(infos: Any) -> list[str]:
     """The warnings of a validation result. Apache Kafka's workers return none."""
     return [f"warning: {one['message']}" for one in infos.get("warnings", ())]

@@ -1,4 +1,4 @@
-"""`odradek connect delete`: deletes connectors and keeps their offsets."""
+"""`odradek connect delete`: deletes connectors and keeps their offsets, and the replication slots that those refer to."""
 
 from __future__ import annotations
 
@@ -6,8 +6,9 @@ import argparse
 
 from odradek.cli.common.cluster_command import add_change_arguments
 from odradek.cli.common.confirmation import confirm
-from odradek.cli.connect.client import ConnectClient, add_connectors_argument, add_worker_arguments
+from odradek.cli.connect.client import ConnectClient, add_connectors_argument, add_worker_arguments, source_details
 from odradek.cli.connect.each import each
+from odradek.web.clients.connect import kept_slot_warning
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -20,11 +21,13 @@ def run(options: argparse.Namespace) -> int:
     if not options.dry_run:
         confirm(options, f"delete {', '.join(options.connectors)}?")
 
-    def act(client: ConnectClient, name: str) -> str:
-        if options.dry_run:
-            client.ask("GET", "connectors", name)
-            return f"would delete {name}"
-        client.ask("DELETE", "connectors", name)
-        return f"deleted {name}"
+    notes: list[str] = []
 
-    return each(options, act)
+    def act(client: ConnectClient, name: str) -> str:
+        slot = source_details(client, name, "slot")
+        client.ask("GET" if options.dry_run else "DELETE", "connectors", name)
+        if warning := kept_slot_warning(name, slot):
+            notes.append(f"warning: {warning}")
+        return f"would delete {name}" if options.dry_run else f"deleted {name}"
+
+    return each(options, act, notes)

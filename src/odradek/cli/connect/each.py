@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from odradek.cli.connect.client import ConnectClient
 from odradek.cli.output.report import Report
 from odradek.cli.problems import CommandFailed
 
 
-def each(options: argparse.Namespace, act: Callable[[ConnectClient, str], str]) -> int:
-    """Call `act` for every connector, continuing after failures. `act` returns the line to print."""
+def each(options: argparse.Namespace, act: Callable[[ConnectClient, str], str], notes: Sequence[str] = ()) -> int:
+    """Call `act` for every connector, continuing after failures. `act` returns the line to print, and may add to `notes`."""
     client, report = ConnectClient(options), Report()
     for name in options.connectors:
         try:
@@ -20,4 +20,5 @@ def each(options: argparse.Namespace, act: Callable[[ConnectClient, str], str]) 
             report.failures.append(failure)
             continue
         report.done_count += 1
+    report.notes += notes
     return report.show()

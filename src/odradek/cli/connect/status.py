@@ -7,11 +7,13 @@ import shlex
 from typing import Any
 
 from odradek.base.units import bytes_text
-from odradek.cli.connect.client import ConnectClient, add_worker_arguments
+from odradek.cli.connect.client import ConnectClient, add_worker_arguments, source_details
 from odradek.cli.output.report import add_output_argument, listing
 from odradek.cli.problems import CommandFailed
 
 COLUMNS = ("task", "state", "worker", "reason")
+# The worker reads the tables' state from Kafka, and the status is needed most while Kafka is unavailable.
+TABLES_TIMEOUT_S = 10.0
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -25,11 +27,14 @@ def run(options: argparse.Namespace) -> int:
     client = ConnectClient(options)
     status = client.ask("GET", "connectors", options.connector, "status")
     parts = [("connector", status["connector"]), *((one["id"], one) for one in status["tasks"])]
-    slot = _slot(client, options.connector) if status.get("type") == "source" else {}
+    is_source = status.get("type") == "source"
+    slot = source_details(client, options.connector, "slot") if is_source else {}
     report = listing(options.output, COLUMNS, [_row(task, one) for task, one in parts], none="", dispensable=("worker",))
     # The table has only the start of a running task's warnings.
     notices = [line for _, part in parts if part["state"] != "FAILED" for line in part.get("trace", "").splitlines()]
     warnings = [*slot.get("warnings", ()), *(notices if slot else ())]
+    if is_source:
+        warnings += _moved_rows_warnings(client, options.connector)
     report.notes += [*_slot_lines(slot), *(f"warning: {warning}" for warning in dict.fromkeys(warnings))]
     if options.trace:
         report.lines += [line for _, one in parts if one.get("trace") for line in ("", *one["trace"].rstrip().split("\n"))]
@@ -42,12 +47,15 @@ def run(options: argparse.Namespace) -> int:
     return report.show()
 
 
-def _slot(client: ConnectClient, connector: str) -> dict[str, Any]:
-    """Empty for a connector without a replication slot, and for a worker without the route."""
-    try:
-        return dict(client.ask("GET", "connectors", connector, "slot"))
-    except CommandFailed:
-        return {}
+def _moved_rows_warnings(client: ConnectClient, connector: str) -> list[str]:
+    client.timeout_s = TABLES_TIMEOUT_S
+    tables = source_details(client, connector, "tables").get("tables", ())
+    return [
+        f"a repair may have moved rows of {table['table']} to other partitions. A consumer outside Odradek that lagged then can lose them. "
+        f"Let it catch up, and run: odradek connect compare {shlex.join([connector, table['table']])} --repair --force"
+        for table in tables
+        if table.get("has_moved_rows")
+    ]
 
 
 def _slot_lines(slot: dict[str, Any]) -> list[str]:

@@ -15,7 +15,7 @@ from odradek.base.kafka_version import KAFKA_VERSION
 from odradek.client.connection.broker_connection import VERSION
 from odradek.connect.access.rights import WRITE, Use, first_denial
 from odradek.connect.cdc.common.record_format import legacy_format_warning
-from odradek.connect.cdc.repair.compaction_warning import compaction_warning, repairing_settings
+from odradek.connect.cdc.repair.compaction_warning import compaction_warning, repairing_source
 from odradek.connect.connectors.files import FileSource
 from odradek.connect.core.config_infos import definitions_json
 from odradek.connect.core.configs import Config, LevelRequest, level_record
@@ -146,16 +146,16 @@ class ServerRoutes:
 
     async def _compaction_warning(self, connector: ConnectorClass, config: Config, caller: Caller) -> str:
         providers, state, admission = self._connectors.providers, self._connectors.store.state, self._connectors.admission
-        if (settings := repairing_settings(connector, providers.resolved(config))) is None:
+        if (source := repairing_source(connector, providers.resolved(config))) is None:
             return ""
         name = config.get("name", "")
         old, used = None, set[str]()
         if self._is_known(name, caller):
             used = state.statuses.topics.get(name, set())
             with suppress(SettingError):
-                old = repairing_settings(connector, providers.resolved(state.configs.connectors[name]))
+                old = repairing_source(connector, providers.resolved(state.configs.connectors[name]))
         is_visible = partial(caller.allows, AclOperation.DESCRIBE, ResourceKind.TOPIC)
-        return await compaction_warning(admission.rights.client.of_connector(config), settings, old, used, is_visible)
+        return await compaction_warning(admission.rights.client.of_connector(config), source, old, used, is_visible)
 
     async def dry_run(self, request: Request) -> object:
         """Return the first records as the connector would convert and transform them, without writing them."""

@@ -27,6 +27,7 @@ from odradek.console.http.page import Change, Page, Routes, command_line
 from odradek.console.records.config_topics import reject_config_topics
 from odradek.console.redaction import hiding, redacted_value
 from odradek.console.view.formats import as_text
+from odradek.web.clients.connect import kept_slot_warning
 
 routes: Final = Routes()
 
@@ -246,8 +247,12 @@ def delete(page: Page) -> Change:
     name = page.query.required("name")
 
     async def run() -> str:
+        slot: dict[str, Any] = {}
+        with suppress(Failure):
+            slot = await _worker(page).call("GET", "connectors", name, "slot")
         await _worker(page).call("DELETE", "connectors", name)
-        return f"Deleted the connector {name}."
+        warning = kept_slot_warning(name, slot)
+        return f"Deleted the connector {name}." + (f" Warning: {warning}" if warning else "")
 
     return Change(
         command=_command(page, "delete", name), audit=("DELETE", "CONNECTOR", name), run=run, confirm=name, next_url=page.url("connect")

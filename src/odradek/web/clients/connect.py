@@ -36,6 +36,7 @@ class WorkerClient:
             raise UsageError("the worker's URL is not valid", help_line="such as http://127.0.0.1:8083")
         self._tls = tls
         self._login = login
+        self.timeout_s = TIMEOUT_S
 
     def ask(self, method: str, *path: str, query: str = "", body: object = None) -> Any:
         """Send a request and return the JSON response, or None if the body is empty.
@@ -63,7 +64,7 @@ class WorkerClient:
         if login is not None:
             user, secret = login
             headers["Authorization"] = f"Basic {b64encode(f'{user}:{secret}'.encode()).decode()}" if user else f"Bearer {secret}"
-        client = HttpClient(address.hostname or "", address.port, is_tls=address.scheme == "https", timeout_s=TIMEOUT_S, tls=self._tls)
+        client = HttpClient(address.hostname or "", address.port, is_tls=address.scheme == "https", timeout_s=self.timeout_s, tls=self._tls)
         target = address.path.rstrip("/") + "/" + "/".join(quote(part, safe="") for part in path) + (f"?{query}" if query else "")
         try:
             status, _, data = client.request(method, target, None if body is None else json.dumps(body).encode(), headers)
@@ -111,3 +112,14 @@ def refused(status: int, data: bytes) -> ExplainedError:
 def password_names(definitions: list[dict[str, Any]]) -> set[str]:
     """The settings that a plugin declares as passwords."""
     return {definition["name"] for definition in definitions if definition["type"] == "PASSWORD"}
+
+
+def kept_slot_warning(connector: str, slot: dict[str, Any]) -> str:
+    """What deleting a connector leaves in PostgreSQL, if anything. `slot` is the response of its route `slot`, or empty."""
+    if not slot or slot.get("state") in ("missing", "lost"):
+        return ""
+    consequence = "which retains WAL and can fill the database's disk. Unless a connector will resume from it"
+    if "problem" in slot:
+        return f"deleting {connector} keeps any replication slot, {consequence}, find it in pg_replication_slots and drop it"
+    statement = f"SELECT pg_drop_replication_slot('{slot['slot']}');"
+    return f"deleting {connector} keeps the replication slot {slot['slot']}, {consequence}, run this in the database: {statement}"

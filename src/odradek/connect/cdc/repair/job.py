@@ -43,7 +43,7 @@ from odradek.connect.cdc.repair.differing_rows import DifferingRows
 from odradek.connect.cdc.repair.key_differences import CACHE_KIB, DIFFERENT, EXTRA, UNCOVERED, KeyDifferences, key_id
 from odradek.connect.cdc.repair.range_filter import UNCOMPARABLE, RangeFilter, ScopeUnusable
 from odradek.connect.cdc.repair.scope import Scope
-from odradek.connect.cdc.repair.state import REWRITE_REASONS, TABLE, Comparison, Phase, TableState
+from odradek.connect.cdc.repair.state import REQUESTED, REWRITE_REASONS, TABLE, Comparison, Phase, TableState
 from odradek.connect.cdc.repair.stored_events import DELETE_MARK, ORIGIN_HEADER, StoredEvents
 from odradek.connect.cdc.repair.topics import TIMEOUT_S, Offsets, TopicInfo, Topics, next_records
 from odradek.connect.cdc.repair.turns import Output, Turns
@@ -157,7 +157,7 @@ class TableJob:
         async with self._scanned(self._store_scan) as (index, tail):
             if not is_resumed:
                 await self._delete_extra_keys(index, tail)
-                await self._start_snapshot()
+                await self._start_snapshot(has_missing_rows=index.has_missing_rows())
             if self._has_rows:
                 await self._select_rows(index, tail)
             await self._snapshot()
@@ -209,11 +209,14 @@ class TableJob:
         if self._info.policy != COMPACT and (problem := self._watch.policy_problems.get(self._name)):
             raise UnreadableTable(problem)
 
-    async def _start_snapshot(self) -> None:
-        has_moves = self._watch.states[self._name].deletes and len(self._info.partitions) > 1
+    async def _start_snapshot(self, *, has_missing_rows: bool = False) -> None:
+        """A row that moves is deleted from one partition, and missing from another. A requested repair writes every row again."""
+        state = self._watch.states[self._name]
+        has_moves = state.deletes > 0 and len(self._info.partitions) > 1
+        has_moved_rows = (has_moves and has_missing_rows) or (state.has_moved_rows and state.reason != REQUESTED)
         await asyncio.sleep(DELETES_LEAD_S if has_moves else _TIMESTAMP_LEAD_S)
         async with self._turns.take():
-            await self._store(phase=Phase.SNAPSHOTTING.value, rows=0)
+            await self._store(phase=Phase.SNAPSHOTTING.value, rows=0, has_moved_rows=has_moved_rows)
 
     async def _prepare(self) -> None:
         if not self._shape.key:

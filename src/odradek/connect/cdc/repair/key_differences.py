@@ -74,6 +74,9 @@ class KeyDifferences:
     def has_differing_rows(self) -> bool:
         return self._database.execute("SELECT 1 FROM differences WHERE kind IN ('missing', 'different')").fetchone() is not None
 
+    def has_missing_rows(self) -> bool:
+        return self._database.execute("SELECT 1 FROM differences WHERE kind = 'missing'").fetchone() is not None
+
     def oldest_row_ms(self) -> int | None:
         """The earliest timestamp of a key's latest record, apart from deletes."""
         oldest_ms: int | None = self._database.execute("SELECT min(time_ms) FROM latest WHERE value NOT NULL").fetchone()[0]

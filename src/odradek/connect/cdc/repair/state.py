@@ -78,6 +78,8 @@ class TableState(NamedTuple):
     hidden_columns: str = ""
     # Whether the pending repair follows a new one. The topic may then have that column's values under a name that another column has now.
     has_new_hidden_column: bool = False
+    # Whether a repair may have moved rows to other partitions, and no user has requested a repair without moves since.
+    has_moved_rows: bool = False
 
     @classmethod
     def of(cls, fields: Fields) -> TableState:
@@ -109,6 +111,7 @@ class TableState(NamedTuple):
         return {
             "topic": self.topic, "state": "blocked" if self.problem else self.phase, "reason": self.reason or None,
             "problem": self.problem or kept, "rows": self.rows, "deletes": self.deletes,
+            **({"has_moved_rows": True} if self.has_moved_rows else {}),
         }  # fmt: skip
 
 
