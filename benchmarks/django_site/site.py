@@ -1,10 +1,11 @@
-"""Installs the site's libraries, and runs its commands with the settings and the router that docs/read-replica.md prints."""
+"""Installs the site's libraries, and runs its commands with the settings and the router that docs/read-replica.md names."""
 
 import os
 import subprocess
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
+from importlib.resources import files
 from pathlib import Path
 from typing import Final
 
@@ -19,9 +20,10 @@ class Site:
     """Its reads go to PostgreSQL until `use_replica` is called."""
 
     def __init__(self, directory: Path, database_port: int, database_user: str) -> None:
-        _, settings, router = code_blocks("read-replica.md", "python")
-        (directory / "guide_settings.py").write_text(settings)
-        (directory / "routers.py").write_text(router)
+        _, settings = code_blocks("read-replica.md", "python")
+        # The site's environment does not have Odradek, so it gets a copy of the router.
+        (directory / "guide_settings.py").write_text(settings.replace("odradek.sql.django_router", "routers"))
+        (directory / "routers.py").write_text(files("odradek.sql").joinpath("django_router.py").read_text())
         self._directory = directory
         self._command = [python_with(*REQUIREMENTS), str(MANAGE)]
         self._environment = os.environ | {

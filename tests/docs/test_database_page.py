@@ -32,6 +32,13 @@ ROWS = """INSERT INTO customers VALUES (1, 'DE'), (2, NULL), (3, 'FR');
     INSERT INTO orders SELECT n, 1 + n % 3, 1.25, '1999-01-02 03:04:05' FROM generate_series(1, 6) n"""
 CHANGES = """DELETE FROM orders WHERE customer = 2; UPDATE orders SET id = 9, amount = 7 WHERE id = 3;
     UPDATE customers SET country = 'DE' WHERE id = 3"""
+# This database has had no migration.
+ROUTER = """
+from odradek.sql.django_router import ReplicaRouter
+
+class Router(ReplicaRouter):
+    wait_table = "orders"
+"""
 # It reads its own write from the replica and a rejected search from PostgreSQL, and then undoes that write.
 APPLICATION = """
 import django
@@ -93,10 +100,9 @@ def follow_page(pipeline, page):
 
 
 def check_replica_guide(pipeline):
-    with_sqlalchemy, settings, router = map(pipeline.localized, code_blocks("read-replica.md", "python"))
-    # This database has had no migration.
-    router = router.replace("django_migrations", "orders")
-    files = {"reflect.py": with_sqlalchemy, "settings.py": settings, "routers.py": router, "application.py": APPLICATION}
+    with_sqlalchemy, settings = map(pipeline.localized, code_blocks("read-replica.md", "python"))
+    settings = settings.replace("odradek.sql.django_router.ReplicaRouter", "routers.Router")
+    files = {"reflect.py": with_sqlalchemy, "settings.py": settings, "routers.py": ROUTER, "application.py": APPLICATION}
     for name, text in files.items():
         (pipeline.directory / name).write_text(text)
 
