@@ -51,6 +51,14 @@ CASES = [
     (f"WITH found AS ({IDS} WHERE id = ANY($1::int[])) SELECT n FROM unnest($1) n ORDER BY n", [([10, 9],)]),
     (f"WITH found AS ({IDS} WHERE id = ANY($1)) SELECT * FROM unnest($1) WITH ORDINALITY u (n, i) ORDER BY n", [([10, 9],)]),
     ("WITH f AS (SELECT * FROM tickets WHERE token = ANY($1)) SELECT id FROM unnest($1) t JOIN f ON token = t", [([UUID(TOKEN)],)]),
+    (
+        'SELECT a.phase::text, jsonb_agg(row_to_json((SELECT r FROM (SELECT a.id + 1 AS "Next", b.*) r)) ORDER BY a.id) '
+        "FROM tickets a LEFT JOIN tickets b ON b.id = a.id + $1 GROUP BY a.phase ORDER BY a.phase",
+        [(5,)],
+    ),
+    ("SELECT to_json((SELECT r FROM (SELECT title, due AS day) r)) FROM tickets WHERE id = $1", [(1,)]),
+    ("SELECT to_json((SELECT r FROM (SELECT title AS r, due) r)) FROM tickets WHERE id = $1", [(1,)]),
+    ("SELECT to_json((SELECT title FROM (SELECT due) title)) FROM tickets WHERE id = $1", [(1,)]),
 ]
 
 

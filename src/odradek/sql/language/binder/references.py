@@ -12,12 +12,13 @@ from odradek.sql.errors import SqlError
 from odradek.sql.language.binder.from_clause import FromClause
 from odradek.sql.language.binder.names import NamedColumns, Namespace, UnknownColumn, matching
 from odradek.sql.language.binder.tree import Field, Input, OuterValue, Scalar
-from odradek.sql.language.binder.whole_rows import row_source, whole_row
+from odradek.sql.language.binder.whole_rows import named_fields, row_source, whole_row
 from odradek.sql.language.binder.windows import with_base, with_interval
 from odradek.sql.language.functions.aggregate_forms import function_kind
 from odradek.sql.language.functions.registry import FunctionKind, Functions
 from odradek.sql.language.syntax.expressions import ColumnRef, Dereference, Expression, FunctionCall, Literal, rewrite, walk
-from odradek.sql.language.syntax.queries import AllColumns, AllFields, AnalyticCall, FrameBound, OrderItem, Over, Select
+from odradek.sql.language.syntax.json_rows import TO_JSON_FUNCTIONS, json_row
+from odradek.sql.language.syntax.queries import AllColumns, AllFields, AnalyticCall, FrameBound, OrderItem, Over, Select, SelectExpression
 from odradek.sql.language.types.schema import Column
 from odradek.sql.language.types.sql_types import BIGINT, STRING, SqlType, StructType, unfolded
 from odradek.sql.sqlstates import AMBIGUOUS_COLUMN, INVALID_COLUMN_REFERENCE, WINDOWING_ERROR
@@ -57,6 +58,7 @@ class References:
 
     def bind(self, expression: Expression, names: Namespace | None = None, *, with_aliases: bool = False) -> Expression:
         visible = names or self._sources.names
+        json_arguments: set[int] = set()
 
         def replacement(node: Expression) -> Expression | None:
             if isinstance(node, Over) and node.base is not None:
@@ -65,6 +67,10 @@ class References:
                 return with_interval(node)
             if isinstance(node, Dereference):
                 return visible.field(rewrite(node.base, replacement), node)
+            if isinstance(node, FunctionCall | AnalyticCall) and node.name in TO_JSON_FUNCTIONS:
+                json_arguments.update(map(id, node.arguments))
+            if id(node) in json_arguments and (row := self._named_row(node, visible)) is not None:
+                return row
             if not isinstance(node, ColumnRef):
                 return None
             try:
@@ -84,6 +90,27 @@ class References:
     def _whole_row(self, reference: ColumnRef, visible: Namespace) -> Expression | None:
         self._sources.read_whole.update(visible.aliases(reference.source or reference.name))
         return whole_row(reference, self._relation, visible)
+
+    def _named_row(self, expression: Expression, visible: Namespace) -> Expression | None:
+        """The row of `named_fields`. None for any other expression, and if the row's name also means a column, which takes precedence."""
+        if (found := named_fields(expression)) is None:
+            return None
+        row, items = found
+        with suppress(UnknownColumn):
+            self.bind(row, visible)
+            return None
+        fields: list[tuple[str, Expression]] = []
+        for item in items:
+            if isinstance(item, AllColumns) and item.source is not None:
+                self._sources.read_whole.update(visible.aliases(item.source))
+                fields += [(column.standard_name, value) for _, value in visible.expand(item) if (column := visible.column(value))]
+            elif isinstance(item, SelectExpression) and not any(map(self.kind, walk(item.expression))):
+                own_label = item.expression.label if isinstance(item.expression, ColumnRef) else None
+                fields.append((item.label or own_label or "", self.bind(item.expression, visible)))
+            else:
+                return None
+        is_shadowed = any(label.upper() in ("", row.name.upper()) for label, _ in fields)
+        return None if is_shadowed else json_row(fields, expression.position)
 
     def column(self, bound: ColumnRef) -> Input:
         return self.outer_values.get(bound) or self.window_bounds.get(bound) or self._sources.field(bound)

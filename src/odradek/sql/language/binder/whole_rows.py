@@ -9,7 +9,17 @@ from odradek.sql.language.binder.conditions import conjuncts
 from odradek.sql.language.binder.names import Namespace
 from odradek.sql.language.syntax.expressions import Case, ColumnRef, Comparison, Expression, IsNull, When
 from odradek.sql.language.syntax.json_rows import json_row
-from odradek.sql.language.syntax.queries import AllColumns, Join, Relation, Select, SourceRef, Subquery
+from odradek.sql.language.syntax.queries import (
+    AllColumns,
+    Join,
+    Relation,
+    ScalarSubquery,
+    Select,
+    SelectExpression,
+    SelectItem,
+    SourceRef,
+    Subquery,
+)
 
 
 def row_source(reference: ColumnRef, relation: Relation | None) -> SourceRef | Subquery | None:
@@ -45,6 +55,17 @@ def whole_row(reference: ColumnRef, relation: Relation | None, names: Namespace)
         message = f"The whole row of `{_alias(source)}` is not supported in this outer join."
         raise NotSupported(message, reference.position, "Convert it to JSON in a subquery, and join that.")
     return Case(None, (When(IsNull(witness, True), row),), None, position=reference.position)
+
+
+def named_fields(expression: Expression) -> tuple[ColumnRef, tuple[SelectItem, ...]] | None:
+    """Return `r` and the items of `(SELECT r FROM (SELECT a AS x, t.*) r)`, which is how PostgreSQL's users name the fields of a row."""
+    match expression:
+        case ScalarSubquery(
+            Select((SelectExpression(ColumnRef(name, None) as row),), Subquery(Select(items) as inner, alias, ())) as outer
+        ):
+            has_no_clauses = outer == Select(outer.items, outer.source) and inner == Select(items, None)
+            return (row, items) if has_no_clauses and name == alias else None
+    return None
 
 
 def _alias(source: SourceRef | Subquery) -> str | None:
