@@ -52,9 +52,29 @@ def test_a_search_cluster_may_reject_shard_and_replica_settings(search_url):
             return Answer(400, {"error": {"type": "illegal_argument_exception", "reason": "not available in serverless mode"}})
         return forward(search_url, request, request.body)
 
+    http(search_url, "DELETE", "/odradek-sinks?ignore_unavailable=true")
     with ScriptedServer(serverless) as proxy:
         asyncio.run(assert_copies(proxy.url.replace("http", "opensearch"), named("serverless")))
     assert http(search_url, "GET", "/odradek-sinks/_mapping").json()["odradek-sinks"]["mappings"] == {"enabled": False}
+
+
+def test_a_search_cluster_may_require_a_copy_in_each_of_three_zones(search_url):
+    # Every node has this attribute, so it can stand for the zone.
+    zone = "shard_indexing_pressure_enabled"
+    settings = {
+        "cluster.routing.allocation.awareness.attributes": zone,
+        f"cluster.routing.allocation.awareness.force.{zone}.values": "true,second,third",
+        "cluster.routing.allocation.awareness.balance": True,
+        "cluster.default_number_of_replicas": 2,
+    }
+    http(search_url, "DELETE", "/odradek-sinks?ignore_unavailable=true")
+    http(search_url, "PUT", "/_cluster/settings", json={"transient": settings})
+    try:
+        with pytest.raises(httpx.HTTPStatusError):
+            http(search_url, "PUT", "/unbalanced", json={"settings": {"number_of_replicas": 0}})
+        asyncio.run(assert_copies(search_url, named("zones")))
+    finally:
+        http(search_url, "PUT", "/_cluster/settings", json={"transient": dict.fromkeys(settings)})
 
 
 def test_a_template_for_data_streams_rejects_only_the_names_that_it_matches(search_url):
