@@ -16,8 +16,6 @@ from tests.year.clock import DAY_S, WEEK_S, now_ms
 # The record of each day has its own topic, because retention deletes whole segments.
 DAYS = ("monday", "sunday")
 COMPACTED = "witness-compacted"
-# With the default ratio, a log is cleaned only once half of it is new, which has no deadline.
-COMPACTED_SETTINGS = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": 0.01}
 # A segment is rolled after a week, or after an outage, and then cleaned. Its tombstones go with the next cleaning.
 REPLACED_WEEKS_MAX = 4
 TOMBSTONE_WEEKS_MAX = 7
@@ -36,7 +34,7 @@ class Expiry:
         self._numbers = count(1)
         self.expired_count = 0
         topics = {f"witness-{day}": NewTopic(1) for day in DAYS}
-        topics[COMPACTED] = NewTopic(1, settings=COMPACTED_SETTINGS)
+        topics[COMPACTED] = NewTopic(1, settings={"cleanup.policy": "compact"})
         admin.create_topics(topics).all()
         with Producer(None, deployment.client) as producer:
             producer.send(COMPACTED, "kept", key="written once")

@@ -205,10 +205,11 @@ class LogCleaner:
                 continue
             try:
                 roll_if_overdue(held, now_ms)
-                self._expiry_of(held).mark_dirty_if_due(now_ms)
+                expiry = self._expiry_of(held)
+                expiry.mark_dirty_if_due(now_ms)
                 # The active segment is never cleaned, and most partitions of the internal topics have no other.
                 if held.segments.first is not held.segments.active:
-                    found.append(dirty_log(held, now_ms))
+                    found.append(dirty_log(held, now_ms, expiry.expired_bytes(now_ms)))
             except Exception as error:  # an error in one log must not stop the cleaning of the others
                 self._failed(held, error)
         self.dirtiest_ratio = max((dirty.dirty_ratio for dirty in found), default=0.0)
@@ -292,7 +293,7 @@ class LogCleaner:
 
     def _note_cleaned(self, dirty: DirtyLog, end_offset: int, statistics: CleaningStatistics) -> None:
         dirty.log.first_dirty_offset = end_offset
-        self._expiry_of(dirty.log).on_cleaned(end_offset, self._clock.now_ms())
+        self._expiry_of(dirty.log).on_cleaned(end_offset, self._clock.now_ms(), statistics.expiring_bytes)
         self.peers.end_cleaning(dirty.log, statistics.withheld_records)
         self._postponed_ms.pop(dirty.log.topic_partition, None)
         self.statistics = statistics

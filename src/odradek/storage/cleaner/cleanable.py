@@ -18,7 +18,8 @@ from odradek.storage.segment.segment import Segment
 class DirtyLog:
     """A log that is clean before `first_dirty_offset` and uncleanable from `end_offset`, a segment's base offset.
 
-    `delay_ms` is how long compaction is overdue according to `max.compaction.lag.ms`, or 0.
+    `delay_ms` is how long compaction is overdue according to `max.compaction.lag.ms`, or 0. `expired_bytes` is the part of
+    `clean_bytes` that has expired tombstones or markers (`tombstone_expiry`).
     """
 
     log: Log
@@ -27,6 +28,7 @@ class DirtyLog:
     clean_bytes: int
     cleanable_bytes: int
     delay_ms: int
+    expired_bytes: int = 0
 
     @property
     def dirty_ratio(self) -> float:
@@ -37,10 +39,13 @@ class DirtyLog:
     @property
     def is_due(self) -> bool:
         """Whether the topic's settings require compaction now."""
-        return self.cleanable_bytes > 0 and (self.delay_ms > 0 or self.dirty_ratio > self.log.configuration.min_cleanable_dirty_ratio)
+        if self.cleanable_bytes == 0:
+            return False
+        ratio = (self.cleanable_bytes + self.expired_bytes) / (self.cleanable_bytes + self.clean_bytes)
+        return self.delay_ms > 0 or ratio > self.log.configuration.min_cleanable_dirty_ratio
 
 
-def dirty_log(log: Log, now_ms: int) -> DirtyLog:
+def dirty_log(log: Log, now_ms: int, expired_bytes: int = 0) -> DirtyLog:
     """Compute the cleanable range of a log.
 
     Raises:
@@ -55,13 +60,15 @@ def dirty_log(log: Log, now_ms: int) -> DirtyLog:
         young = (segment.base_offset for segment in dirty if segment.max_timestamp().timestamp > now_ms - lag_ms)
         bound = min(bound, next(young, bound))
     end_offset = _beginning_of_segment_with(log, bound)
+    clean_bytes = _bytes_of(segment for segment in log.segments if segment.base_offset < first_dirty_offset)
     return DirtyLog(
         log=log,
         first_dirty_offset=first_dirty_offset,
         end_offset=max(first_dirty_offset, end_offset),
-        clean_bytes=_bytes_of(segment for segment in log.segments if segment.base_offset < first_dirty_offset),
+        clean_bytes=clean_bytes,
         cleanable_bytes=_bytes_of(log.segments.between(first_dirty_offset, end_offset) if first_dirty_offset < end_offset else ()),
         delay_ms=_delay_ms(dirty, now_ms, log.configuration.max_compaction_lag_ms),
+        expired_bytes=min(expired_bytes, clean_bytes),
     )
 
 

@@ -13,7 +13,7 @@ from typing import Final, final
 
 from odradek.base.errors import CorruptRecords
 from odradek.base.quick_dataclass import dataclass
-from odradek.records.header import HEADER_SIZE
+from odradek.records.header import DELETE_HORIZON_FLAG, HEADER_SIZE, parse_header
 from odradek.storage.cleaner.batch_filter import BatchFilter, CleaningRules
 from odradek.storage.cleaner.grouping import SegmentSize, grouped
 from odradek.storage.cleaner.key_scan import KeyScan
@@ -150,6 +150,7 @@ class Cleaning:
                     size = sum(map(len, parts))
                     file.append_gathered(parts)
                     statistics.written_bytes += size
+                    statistics.expiring_bytes += self._expiring_bytes(parts)
                     self._pace(size)
         statistics.read_records += int(kept.read_records)
         statistics.kept_records += int(kept.kept_records)
@@ -165,6 +166,12 @@ class Cleaning:
         made.close()
         plan = self._plan
         plan.filesystem.fsync_directory(plan.directory)
+
+    def _expiring_bytes(self, parts: Sequence[bytes | memoryview]) -> int:
+        """Only a rebuilt batch can have a new delete horizon. Each is one `bytes` part, while unchanged batches are views."""
+        horizon_ms = self._plan.now_ms + self._plan.configuration.delete_retention_ms
+        headers = (parse_header(part, 0) for part in parts if isinstance(part, bytes))
+        return sum(header.size for header in headers if header.attributes & DELETE_HORIZON_FLAG and header.base_timestamp == horizon_ms)
 
     def _blocks(self, base_offset: int, worker: KeyScan | BatchFilter) -> Iterator[None]:
         """Run `worker` over a segment, yielding after each block."""
