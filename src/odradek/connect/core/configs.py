@@ -175,6 +175,8 @@ class Configs:
     # The offset of the next record. A worker with a higher offset has a newer view.
     next_offset: int = 0
     _waiting: dict[str, dict[TaskId, Config]] = field(default_factory=dict)
+    # The keys of each connector's task, commit and restart records that have no tombstone. They include tasks that no longer run.
+    _dependent_keys: dict[str, set[str]] = field(default_factory=dict, compare=False)
 
     @property
     def offset(self) -> int:
@@ -192,6 +194,14 @@ class Configs:
 
     def task_configs(self, connector: str) -> list[Config]:
         return [self.tasks[task] for task in self.tasks_of(connector)]
+
+    def deletion_records(self, connector: str) -> list[Written]:
+        """Build the tombstones that delete a connector. The first one takes effect, and the others let compaction remove its records.
+
+        The fencing record stays, because a later connector with this name must fence this one's tasks.
+        """
+        dependent: list[Written] = [(key.encode(), None) for key in sorted(self._dependent_keys.get(connector, ()))]
+        return [connector_record(connector, None), target_record(connector, None), *dependent]
 
     def replay(self, offset: int, key: bytes | None, value: bytes | None) -> Request | None:
         """Apply a record. A restart or log level request is returned for the caller to execute.
@@ -214,13 +224,19 @@ class Configs:
             connector, _, index = name.removeprefix(TASK_PREFIX).rpartition("-")
             if not index.isdigit():
                 raise UnreadableConfig(f"the key {name} has no task number")
+            self._note_key(connector, name, fields)
             if fields is not None:
                 self._waiting.setdefault(connector, {})[TaskId(connector, int(index))] = _texts(fields, "properties")
         elif name.startswith(COMMIT_PREFIX):
-            self._replay_commit(name.removeprefix(COMMIT_PREFIX), _whole(fields, "tasks"))
-        elif name.startswith(RESTART_PREFIX) and fields is not None:
-            includes, only_failed = fields.get("include-tasks") is True, fields.get("only-failed") is True
-            return RestartRequest(name.removeprefix(RESTART_PREFIX), includes, only_failed)
+            connector = name.removeprefix(COMMIT_PREFIX)
+            self._note_key(connector, name, fields)
+            if fields is not None:
+                self._replay_commit(connector, _whole(fields, "tasks"))
+        elif name.startswith(RESTART_PREFIX):
+            connector = name.removeprefix(RESTART_PREFIX)
+            self._note_key(connector, name, fields)
+            if fields is not None:
+                return RestartRequest(connector, fields.get("include-tasks") is True, fields.get("only-failed") is True)
         elif name == SESSION_KEY and fields is not None:
             self.session_key = _session_key(fields)
         elif name == FORK_KEY and fields is not None:
@@ -228,6 +244,15 @@ class Configs:
         elif name.startswith(LOGGER_PREFIX) and fields is not None:
             return LevelRequest(name.removeprefix(LOGGER_PREFIX), str(fields.get("level")))
         return None
+
+    def _note_key(self, connector: str, key: str, fields: JsonObject | None) -> None:
+        keys = self._dependent_keys.setdefault(connector, set())
+        if fields is None:
+            keys.discard(key)
+        else:
+            keys.add(key)
+        if not keys:
+            del self._dependent_keys[connector]
 
     def _replay_connector(self, name: str, fields: JsonObject | None, offset: int) -> None:
         if fields is not None:

@@ -239,7 +239,7 @@ class Connectors:
             if self.admission.rights.access.has_acls:
                 await self.write([self.admission.reservation(name, config)], Kind.OFFSET)
             self._statuses.forget(name)
-            await self.write([connector_record(name, None), target_record(name, None)])
+            await self.write(self.store.state.configs.deletion_records(name))
             # As in Kafka Connect, a later connector with this name starts wherever its group is, which its user may delete meanwhile.
             offsets = self.store.state.offsets
             if positions := stored_positions(offsets.of(name)):
