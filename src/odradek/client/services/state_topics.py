@@ -38,6 +38,9 @@ REPLICAS_WANTED: Final = 3
 # Compaction skips the active segment, and a start replays every record in it. By default, that is a week of them.
 SEGMENT_MS: Final = 1_800_000
 _SEGMENT_SETTING: Final = "segment.ms"
+# Without a deadline, a topic with many keys and few writes collects small segments until they outweigh its keys.
+COMPACTION_LAG_MS: Final = 86_400_000
+_LAG_SETTING: Final = "max.compaction.lag.ms"
 RECORDS_AT_ONCE: Final = 2_000
 # The producer and consumer settings for state topics.
 WRITING: Final = {"acks": "all", "linger.ms": "0", "delivery.timeout.ms": "30000"}
@@ -85,16 +88,19 @@ async def prepared(admin: AdminClient, plan: TopicPlan, *, holds: str, log: logg
 
 
 async def compact_often(admin: AdminClient, names: Collection[str], *, log: logging.Logger) -> None:
-    """Lower the `segment.ms` of topics whose keys are rewritten constantly, unless an operator has set it on the topic.
+    """Lower `segment.ms` and `max.compaction.lag.ms` of topics whose keys are rewritten constantly, unless an operator has set them.
 
-    It is not set at creation, because a cluster's policy or ACLs may reject it, and the topic works without it.
+    They are not set at creation, because a cluster's policy or ACLs may reject them, and the topic works without them.
     """
     try:
-        settings = (await admin.topic_settings(names, [_SEGMENT_SETTING])).all()
-        current = {name: setting for name, by_name in settings.items() if (setting := by_name.get(_SEGMENT_SETTING)) is not None}
-        slow = [name for name, setting in current.items() if not setting.is_own and int(setting.value or 0) > SEGMENT_MS]
-        if slow:
-            (await admin.alter_topic_settings(slow, {_SEGMENT_SETTING: str(SEGMENT_MS)})).all()
+        settings = (await admin.topic_settings(names, [_SEGMENT_SETTING, _LAG_SETTING])).all()
+        for key, value_max in ((_SEGMENT_SETTING, SEGMENT_MS), (_LAG_SETTING, COMPACTION_LAG_MS)):
+            current = {name: setting for name, by_name in settings.items() if (setting := by_name.get(key)) is not None}
+            slow = [name for name, setting in current.items() if not setting.is_own and int(setting.value or 0) > value_max]
+            if slow:
+                (await admin.alter_topic_settings(slow, {key: str(value_max)})).all()
+            # A topic whose `segment.ms` was left alone needs no deadline either.
+            settings = {name: settings[name] for name in slow}
     except ClientError as error:
         log.info(
             "state topics are compacted rarely, which slows a start; lower their segment.ms",
