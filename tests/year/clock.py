@@ -51,6 +51,11 @@ def now_ms():
     return time.time_ns() // 1_000_000
 
 
+def real_time_s():
+    """The clock of file times."""
+    return time.time() - int(Path(os.environ[_FILE_VARIABLE]).read_text())
+
+
 class MovedClock:
     """Use this in a process that was started with `environment`."""
 

@@ -9,6 +9,7 @@ from math import inf
 from pathlib import Path
 
 from tests.year import processes
+from tests.year.clock import real_time_s
 from tests.year.growth import IDLE, REFERENCE
 
 # The share of a core that a process uses for its heartbeats and periodic work.
@@ -17,6 +18,8 @@ IDLE_SHARE = 0.03
 COMMAND_TOPIC = "_command_topic"
 # SQLite reuses its write-ahead log only once that has 1,024 pages, which takes a small store longer than a year.
 WAL_BYTES = 5 << 20
+# An obsolete metadata segment is unlinked after a real minute and the next snapshot. No setting shortens that, and it spans several weeks.
+METADATA_DELETION_S = 90
 
 
 class Meter:
@@ -96,10 +99,13 @@ def _stored(disk, week):
     for folder, folders, names in os.walk(disk):
         parts = [part for part in Path(folder).relative_to(disk).parts if not re.fullmatch(r"node-\d", part)]
         group = re.sub(r"[0-9a-f]{8,}|\d+", "N", "/".join(parts[:2])) or "."
-        size = 0
+        size, file_count = 0, len(folders)
         for name in names:
             with suppress(FileNotFoundError):
                 status = os.stat(Path(folder, name))
+                if "__cluster_metadata" in group and name.endswith(".deleted") and real_time_s() - status.st_ctime < METADATA_DELETION_S:
+                    continue
+                file_count += 1
                 # Indexes are sparse.
                 used = min(status.st_size, status.st_blocks * 512)
                 size += max(used - WAL_BYTES, 0) if name.endswith("-wal") else used
@@ -108,5 +114,5 @@ def _stored(disk, week):
             continue
         for name in (group, "everything"):
             totals["disk", name] += size
-            totals["files", name] += len(names) + len(folders)
+            totals["files", name] += file_count
     return totals
