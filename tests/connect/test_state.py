@@ -46,6 +46,18 @@ def test_tasks_count_only_together() -> None:
     assert broken.inconsistent == {"c"}
 
 
+def test_deletion_leaves_compaction_only_the_records_of_other_connectors() -> None:
+    others = [connector_record("c-1", {}), *task_records("c-1", [{"x": "1"}])]
+    restart = restart_record(RestartRequest("c", includes_tasks=True, only_failed=False))
+    written = [connector_record("c", {}), *task_records("c", [{}, {}, {}]), *task_records("c", [{}]), restart, *others]
+
+    written += configs_of(*written).deletion_records("c")
+
+    assert [record for record in dict(written).items() if record[1] is not None] == others
+    assert list(configs_of(*written).tasks) == [TaskId("c-1", 0)]
+    assert configs_of(*written).deletion_records("c") == [connector_record("c", None), target_record("c", None)]
+
+
 def test_nothing_is_left_of_a_connector_when_it_is_deleted() -> None:
     deleted = configs_of(connector_record("c", {"a": "1"}), *task_records("c", [{}]), connector_record("c", None), target_record("c", None))
     later = configs_of(connector_record("c", None), *task_records("c", [{}]))

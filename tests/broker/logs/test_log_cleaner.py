@@ -118,6 +118,24 @@ async def _is_below(node: SickNode, topic: str, size: int) -> bool:
     return await size_of(node, topic) < size
 
 
+def test_expired_tombstones_go_although_little_of_the_log_is_new() -> None:
+    async def scenario(node: SickNode) -> None:
+        async def send(key: bytes, value: bytes | None) -> None:
+            batch = encode_batch([Record(0, node.clock.now_ms(), key, value, ())])
+            assert (await node.send("customers", batch))[0] == ErrorCode.NONE
+
+        await node.create("customers", cleanup_policy="compact", segment_ms="10000", delete_retention_ms="30000")
+        for key in range(KEYS):
+            await send(b"%d" % key, None)
+        for value in (b"first", b"second"):
+            await asyncio.sleep(60)
+            await send(value, value)
+
+        await node.until(lambda: _holds(node, "customers", [b"first", b"second"]))
+
+    run_scenario(scenario)
+
+
 def test_topic_with_both_policies_is_compacted_and_then_ends_with_its_retention() -> None:
     """`compact,delete`: first only the last values are left, later not even they."""
 
