@@ -4,7 +4,7 @@ import random
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from urllib.parse import urlsplit
+from urllib.parse import quote, urlsplit
 
 import psycopg
 import pytest
@@ -291,6 +291,111 @@ def test_copy_of_a_view_follows_replacements_and_is_repaired(stack, kind):
         stack.sink(view, target, "WITH (TAKE_OVER = TRUE)").await_equal(source, target, pair)
 
 
+LISTS = """
+    CREATE TYPE channel AS ENUM ('web');
+    CREATE TABLE users (id int PRIMARY KEY, mail text NOT NULL, seat int NOT NULL UNIQUE, via channel, favorite int);
+    CREATE UNIQUE INDEX ON users (lower(mail));
+    CREATE TABLE posts (id int PRIMARY KEY, author int REFERENCES users ON DELETE CASCADE);
+    ALTER TABLE users ADD FOREIGN KEY (favorite) REFERENCES posts;
+    CREATE TABLE codes (id int PRIMARY KEY, code text NOT NULL UNIQUE CHECK (length(code) = 1));
+    CREATE TABLE hits (id int PRIMARY KEY) PARTITION BY RANGE (id);
+    CREATE TABLE hits_0 PARTITION OF hits FOR VALUES FROM (0) TO (10)"""
+
+
+def test_postgresql_accepts_what_its_source_accepted_and_withholds_only_the_rows_that_it_rejects(stack):
+    source, target = stack.database("postgresql"), stack.database("postgresql")
+    source.run(LISTS, "INSERT INTO users VALUES (1, 'a', 1), (2, 'b', 2)", "INSERT INTO posts VALUES (1, 1), (2, 2)")
+    source.run("INSERT INTO codes VALUES (1, 'a'), (2, 'b'), (3, 'c')")
+    target.run(LISTS, "ALTER TABLE codes ADD note text", f"ALTER DATABASE {target.name} SET statement_timeout = '2s'")
+    users = "SELECT id, mail, seat, via::text, favorite FROM users"
+    queries = (users, "SELECT * FROM posts", "SELECT id, code FROM codes", "SELECT * FROM hits")
+    with stack.following(source):
+        sink = stack.sink(f"SOURCE {source.name}", target, "WITH (TAKE_OVER = TRUE)")
+        sink.await_equal(source, target, *queries)
+        target.run(
+            "UPDATE codes SET note = id",
+            "CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(2.1); RETURN new; END'",
+            "CREATE TRIGGER slow AFTER INSERT ON hits FOR EACH ROW WHEN (new.id = 1) EXECUTE FUNCTION slow()",
+        )
+        source.run("INSERT INTO hits VALUES (1)")
+        sink.await_equal(source, target, *queries)
+
+        source.run("UPDATE users SET mail = id, seat = -id; UPDATE users SET mail = chr(67 - id), seat = 3 - id")
+        sink.await_equal(source, target, *queries)
+        moves = ((3, "x"), (2, "c"), (1, "b"), (3, "y"))
+        source.run("; ".join(f"UPDATE codes SET code = '{code}' WHERE id = {row_id}" for row_id, code in moves))
+        source.run("ALTER TYPE channel ADD VALUE 'it''s new'", "UPDATE users SET via = 'it''s new'")
+        source.run("CREATE TABLE hits_1 PARTITION OF hits FOR VALUES FROM (10) TO (20)", "INSERT INTO hits VALUES (15)")
+        sink.await_equal(source, target, *queries, ("SELECT id::text FROM codes", "SELECT note FROM codes"))
+
+        target.run("ALTER TABLE users ADD CONSTRAINT small CHECK (seat < 10)", "CREATE UNIQUE INDEX single ON posts (author)")
+        target.run("CREATE TABLE pins (code int REFERENCES codes)", "INSERT INTO pins VALUES (1)")
+        source.run(
+            "INSERT INTO users VALUES (3, 'c', 30), (4, 'd', 4); INSERT INTO posts VALUES (3, 3), (4, 4), (5, 1);"
+            "UPDATE users SET favorite = id; DELETE FROM codes WHERE id < 3; INSERT INTO hits VALUES (2)"
+        )
+        sink.await_equal(source, target, "SELECT * FROM hits")
+        sink.await_status("differs", 'violates the constraint "small"')
+        assert target.rows("SELECT id FROM users") == target.rows("SELECT id FROM posts") == [(1,), (2,), (4,)]
+        assert target.rows("SELECT id FROM codes") == [(1,), (3,)]
+        assert sink.differences("repair").keys() == {"public.users", "public.posts", "public.codes"}
+        target.run("ALTER TABLE users DROP CONSTRAINT small", "DROP INDEX single", "DROP TABLE pins")
+        sink.await_equal(source, target, *queries)
+        sink.await_status("streaming")
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_columns_of_the_targets_owner_survive_swaps_and_a_duplicate_is_retried(stack, kind):
+    source, target = stack.database("postgresql"), stack.database(kind)
+    source.run("CREATE TABLE items (id int PRIMARY KEY, code int)", "INSERT INTO items VALUES (1, 1), (2, 2)")
+    query = "SELECT id, code FROM items"
+    if kind == "mariadb":
+        user = f"user_{target.name}"
+        target.run(f"CREATE USER {user}@'127.0.0.1' IDENTIFIED BY 'bär€'", f"GRANT ALL ON {target.name}.* TO {user}@'127.0.0.1'")
+        target.url = target.url.replace("tester@", f"{user}:{quote('bär€')}@")
+    with stack.following(source):
+        sink = stack.sink(f"{source.name}.items", target)
+        sink.await_equal(source, target, query)
+        target.run("ALTER TABLE items ADD note text, ADD UNIQUE (code)", "UPDATE items SET note = concat('n', id)")
+        source.run("UPDATE items SET code = 3 - code")
+        sink.await_equal(source, target, query)
+        target.run("INSERT INTO items VALUES (9, 9, 'n9')")
+        source.run("UPDATE items SET code = 8 + id")
+        sink.await_equal(source, target, f"{query} WHERE id = 2")
+        target.run("DELETE FROM items WHERE id = 9")
+        sink.await_equal(source, target, query)
+        sink.await_status("streaming")
+        assert target.rows("SELECT id, note FROM items") == [(1, "n1"), (2, "n2")]
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_copy_of_a_view_has_a_primary_key_and_continues_after_a_long_key_and_a_null(stack, kind):
+    source, target = stack.database("postgresql"), stack.database(kind)
+    source.run("CREATE TABLE hits (id serial PRIMARY KEY, url text)", "INSERT INTO hits (url) VALUES ('/')")
+    view = f"pages_{source.name}"
+    pair = ("SELECT url, count(*) FROM hits WHERE length(url) < 9 OR url IS NULL GROUP BY url", f"SELECT url, n FROM {view}")
+    target.run("CREATE PUBLICATION everything FOR ALL TABLES" if kind == "postgresql" else "SET GLOBAL innodb_force_primary_key = ON")
+    try:
+        with stack.following(source):
+            stack.sql(f"CREATE MATERIALIZED VIEW {view} AS SELECT url, count(*) AS n FROM {source.name}.hits GROUP BY url")
+            sink = stack.sink(view, target)
+            sink.await_equal(source, target, pair)
+            assert ("PRIMARY KEY",) in target.run(
+                f"SELECT constraint_type FROM information_schema.table_constraints WHERE table_name = '{view}'"
+            )
+            source.run("INSERT INTO hits (url) SELECT string_agg(md5(n::text), '') FROM generate_series(1, 100) n")
+            source.run("INSERT INTO hits (url) VALUES ('/'), (NULL)")
+            sink.await_equal(source, target, pair)
+            sink.await_status("differs", "1 row is missing or outdated")
+            target.run(f"ALTER TABLE {view} ADD note text", f"UPDATE {view} SET note = 'kept'")
+            source.run("INSERT INTO hits (url) VALUES ('/'), (NULL)")
+            sink.await_equal(source, target, pair)
+            assert target.rows(f"SELECT note FROM {view}") == [("kept",), ("kept",)]
+    finally:
+        if kind == "mariadb":
+            target.run("SET GLOBAL innodb_force_primary_key = OFF")
+
+
 def test_copy_stops_at_deleted_records_until_its_table_is_emptied(stack):
     source, target = stack.database("postgresql"), stack.database("postgresql")
     source.run("CREATE TABLE items (id int PRIMARY KEY)", "INSERT INTO items VALUES (1)")
@@ -373,7 +478,7 @@ def test_sink_names_its_obstacles_and_continues_after_them_and_after_a_kill(stac
 
         target.run("ALTER TABLE items ADD CONSTRAINT small CHECK (n < 10)")
         source.run("UPDATE items SET n = 10 WHERE id = 1")
-        sink.await_status("blocked", 'violates check constraint "small"')
+        sink.await_status("differs", 'violates the constraint "small"')
         with target.connection.transaction():
             target.run("LOCK TABLE items")
             job_id = sink.start_job("verify")

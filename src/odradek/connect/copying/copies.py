@@ -294,8 +294,11 @@ class Copies:
         dirty = [copy for copy in self.by_relation.values() if copy.is_dirty]
         if not dirty:
             return
-        texts = {copy.table.name: copy.state_text() for copy in dirty}
         with self._waiting():
+            rejections = await self._target.flush()
+            for copy in dirty:
+                copy.on_flushed(rejections.get(copy.table.name, ()))
+            texts = {copy.table.name: copy.state_text() for copy in dirty}
             await self._target.commit(texts)
         if not self._target.is_readable:
             await self._entries.store_states({self._target.location(name): text for name, text in texts.items()})

@@ -134,6 +134,8 @@ class Session:
             state, relation = copy.state, copy.relation
             if copy.lag or copy.is_dirty or self.copies.needs_migration(copy) or relation.readiness is not Readiness.READY:
                 return None
+            if copy.withheld.has_changes:
+                return None
             if not state.is_complete or state.needs_repair or state.has_lost_records or not copy.has_reached(ready_offsets(relation)):
                 return None
         topics = {name: topic for name in self._described if (topic := self._topics.description(name)) is not None}
@@ -253,6 +255,7 @@ class Session:
         if covered is not None:
             for copy in members:
                 copy.on_covered(covered)
+        await self._retry_rejected(members)
         await self._commit()
         return self._cuts.has_more
 
@@ -263,9 +266,18 @@ class Session:
         if not self._target.is_transactional:
             for copy in copies:
                 copy.note_progress(self._ends(copy), mark)
+            await self._retry_rejected(copies)
         if self._target.is_transactional or not self._is_buffering():
             await self._commit()
         return any(map(self._lag, copies))
+
+    async def _retry_rejected(self, copies: Sequence[TableCopy]) -> None:
+        is_due = any(copy.is_retry_due for copy in copies)
+        for copy in copies:
+            if is_due and copy.is_linked:
+                copy.join_retry()
+            with self.copies.blaming(copy.relation.name):
+                await copy.retry_rejected()
 
     async def _commit(self) -> None:
         if self._is_dirty():

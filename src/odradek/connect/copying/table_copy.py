@@ -5,24 +5,31 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final, final
 
+from odradek.base.backoff import Backoff
 from odradek.base.clock_steps import CLOCK_DIFFERENCE_MS_MAX
 from odradek.base.identifiers import ZERO_UUID, TopicPartition, Uuid
 from odradek.changes.commits.commit_order import Mark, Offsets
 from odradek.changes.copy_status import CopyPhase
-from odradek.changes.rows import Table
+from odradek.changes.rows import Key, Table
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.history.core.position import LogPosition
 from odradek.client.history.source_topics import record_lists
+from odradek.client.runtime.loop_time import monotonic_ms
+from odradek.connect.copying.comparison import canonical, with_parsed_json
 from odradek.connect.copying.decoding import Change, Decoder, batch_of, hashable_key
 from odradek.connect.copying.reading import BATCH_RECORDS, Fetched
 from odradek.connect.copying.relations import Readiness, Relation
 from odradek.connect.copying.shapes import Shape
 from odradek.connect.copying.spellings import Spellings, can_have_spellings, has_padded_key
 from odradek.connect.copying.state import CopyState
-from odradek.connect.copying.withheld import WithheldKeys
-from odradek.connect.plugin.row_target import RowTarget
+from odradek.connect.copying.uncommitted import UncommittedChanges
+from odradek.connect.copying.withheld import EXTRA_ROW_PREFIX, Withheld, WithheldKeys
+from odradek.connect.plugin.row_target import LateRejection, RowTarget
 
 LOST_RECORDS: Final = "records of its topic were deleted before the sink had read them, so rows may be missing or outdated"
+_RETRY_MS: Final = Backoff(2_000, 30_000)
+# Many rejected rows are retried less often, so that they leave time for the others.
+_RETRY_MS_PER_ROW: Final = 10
 
 
 @final
@@ -52,6 +59,9 @@ class TableCopy:
         self._decoder: Decoder | None = None
         self._decoder_for: tuple[object, int] | None = None
         self._spellings: Spellings | None = None
+        self._uncommitted = UncommittedChanges()
+        self._retry_ms = self._retry_delay_ms = 0
+        withheld.on_rolled_back()
 
     @property
     def table(self) -> Table:
@@ -98,12 +108,17 @@ class TableCopy:
         self.positions, self._goal, self._reached_ms = {}, None, None
         self.state.topic, self.state.is_complete, self.state.has_lost_records = self.relation.topic, False, False
         self.withheld.clear()
-        self.close()
+        self.withheld.read_offsets.clear()
+        self._close_spellings()
         self._spellings = Spellings() if self.state.has_key_spellings else None
         self.generation += 1
         self.is_dirty = True
 
     def close(self) -> None:
+        self._uncommitted.clear()
+        self._close_spellings()
+
+    def _close_spellings(self) -> None:
         if self._spellings is not None:
             self._spellings.close()
 
@@ -111,7 +126,8 @@ class TableCopy:
         """Return the number of records. It can start a replay, and then ignores the fetches from before that."""
         if fetched.read.wanted.first != self.offset(fetched.read.partition):
             return 0
-        count = 0
+        count, number = 0, fetched.read.partition.partition
+        self.withheld.read_offsets[number] = max(fetched.position.offset, self.withheld.read_offsets.get(number, 0))
         watches_keys = is_partitioned and not self.state.has_key_spellings and can_have_spellings(self.table)
         for records in record_lists(fetched.read, BATCH_RECORDS):
             decoded = self.decoder.decode(records)
@@ -122,24 +138,75 @@ class TableCopy:
             if self._spellings is not None:
                 decoded = self._spellings.resolve(decoded)
             failed = [(failure.record_key, failure.problem) for failure in decoded.failures]
-            self.withheld.update(decoded.record_keys, failed + await self.write(decoded.changes))
+            self.withheld.update(decoded.record_keys, [*failed, *await self.write(decoded.changes)])
             count += len(records)
         self.positions[fetched.read.partition.partition] = fetched.position
         self.is_dirty = True
         return count
 
-    async def write(self, changes: Sequence[Change]) -> list[tuple[bytes, str]]:
-        """Return the record keys that the target has rejected, with the problem."""
+    async def write(self, changes: Sequence[Change]) -> list[Withheld]:
+        """Return the record keys that the target has rejected, with the problem and the change."""
         if not changes:
             return []
         batch, self.is_emptied = batch_of(self.table, changes), False
+        self._check_withheld_columns()
+        if self.withheld.has_extra_rows:
+            # A row that the relation has now must not be deleted by a retry.
+            self.withheld.update([self._extra_row_key(key) for _, key, row in changes if row is not None], ())
+        changes = [change if change[0] else (self._extra_row_key(change[1]), change[1], change[2]) for change in changes]
+        if self._target.is_transactional:
+            self._uncommitted.add(changes)
         rejections = await self._target.write(batch)
         self.state.has_rows = len(batch.upserts) > len(rejections) or (self.state.has_rows and not batch.deletes)
         self.is_dirty = True
         if not rejections:
             return []
-        record_keys = {hashable_key(key): record_key for record_key, key, _ in changes}
-        return [(record_keys[hashable_key(rejection.key)], rejection.problem) for rejection in rejections]
+        by_key = {hashable_key(change[1]): change for change in changes}
+        rejected = [(by_key[hashable_key(rejection.key)], rejection.problem) for rejection in rejections]
+        return [(change[0], problem, change) for change, problem in rejected]
+
+    def _extra_row_key(self, key: Key) -> bytes:
+        comparable = with_parsed_json([column.type for column in self.table.key_columns])
+        return EXTRA_ROW_PREFIX + ascii(canonical(comparable(key))).encode()
+
+    def on_flushed(self, rejections: Sequence[LateRejection]) -> None:
+        for rejected in self._uncommitted.find(rejections):
+            self.withheld.update((), rejected)
+            # The rejected rows may have been the only ones. The next inspection finds out.
+            self.state.has_rows = False
+        self._uncommitted.clear()
+
+    def _check_withheld_columns(self) -> None:
+        """After a migration, the stored changes have other columns. A repair reads them from the topic again."""
+        if self.withheld.table != self.table and self.withheld.has_changes:
+            self.withheld.forget_changes()
+            self.state.needs_repair |= self._target.is_readable
+            self.is_dirty = True
+        self.withheld.table = self.table
+
+    async def retry_rejected(self) -> None:
+        """Write the rejected changes again if that is due. The caller commits them."""
+        if not self.withheld.count:
+            self._retry_delay_ms = 0
+            return
+        self._check_withheld_columns()
+        # A session that failed can have left changes that are newer than this copy.
+        offsets = {TopicPartition(self.relation.topic, number): offset for number, offset in self.withheld.read_offsets.items()}
+        if monotonic_ms() < self._retry_ms or not self.state.is_complete or not self.has_reached(offsets):
+            return
+        # A row that has just been rejected would be rejected again.
+        for changes in self.withheld.retry_pages(BATCH_RECORDS) if self._retry_delay_ms else ():
+            self.withheld.update((), await self.write(changes))
+        self._retry_delay_ms = _RETRY_MS.after(self._retry_delay_ms)
+        self._retry_ms = monotonic_ms() + self._retry_delay_ms + self.withheld.count * _RETRY_MS_PER_ROW
+
+    def join_retry(self) -> None:
+        """Make the next retry due, because rows of two tables may only fit together."""
+        self._retry_ms = 0
+
+    @property
+    def is_retry_due(self) -> bool:
+        return bool(self.withheld.count) and monotonic_ms() >= self._retry_ms
 
     def has_reached(self, offsets: Mapping[TopicPartition, int]) -> bool:
         return all(self.offset(partition) >= offset for partition, offset in offsets.items())
@@ -175,6 +242,7 @@ class TableCopy:
 
     def on_committed(self, text: str) -> None:
         self.stored_text, self.is_dirty = text, False
+        self.withheld.on_committed()
         self.complete_ms = self._reached_ms or self.complete_ms
 
 

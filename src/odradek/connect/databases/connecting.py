@@ -20,6 +20,7 @@ from odradek.connect.plugin.tls import Tls
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Engine
 
+_MYSQL_ACCESS_DENIED: Final = 1045
 _TRANSACTION_SETTINGS: Final = "; ".join(statement.replace("SET ", "SET LOCAL ", 1) for statement in SESSION_SETTINGS)
 
 
@@ -74,7 +75,19 @@ class Connections:
             with ExitStack() as stack:
                 defaults = stack.enter_context(libpq.connection_options(self._address.tls)) if self.has_postgresql_driver else {}
                 options = {**defaults, **named, **self.driver_options}
-                return self._first_that_connects(lambda arguments: dialect.connect(*positional, **arguments), options)
+
+                def connect_with(arguments: Mapping[str, Any]) -> Any:
+                    return dialect.connect(*positional, **arguments)
+
+                password = options.get("password")
+                if self._address.driver == MYSQL_DRIVER and isinstance(password, str) and not password.isascii():
+                    # MySQL's client sends UTF-8. PyMySQL sends Latin-1, which an account from such a client still needs.
+                    try:
+                        return self._first_that_connects(connect_with, {**options, "password": password.encode()})
+                    except dialect.loaded_dbapi.Error as error:
+                        if error.args[:1] != (_MYSQL_ACCESS_DENIED,) or max(password) > "\xff":
+                            raise
+                return self._first_that_connects(connect_with, options)
 
         connection = connect()
         self.deadlines.on_connected(connection)

@@ -37,6 +37,18 @@ class Rejection(NamedTuple):
     problem: str
 
 
+class LateRejection(NamedTuple):
+    """A change that `flush` could not apply. `batch` counts the table's batches since the last flush, from 0.
+
+    `position` is its index in that batch's `deletes` or `upserts`.
+    """
+
+    batch: int
+    is_delete: bool
+    position: int
+    problem: str
+
+
 class RowTarget(ABC):
     """A copy's *state* is ASCII text of a few kilobytes, which has its owner, its columns and its offsets. Only the sink reads it."""
 
@@ -96,7 +108,11 @@ class RowTarget(ABC):
 
     @abstractmethod
     async def write(self, batch: RowBatch) -> Sequence[Rejection]:
-        """Apply or buffer the changes, after those of the earlier batches. The sink reports a rejected row until its key changes again."""
+        """Apply or buffer the changes, after those of the earlier batches. The sink reports and retries a rejected row."""
+
+    async def flush(self) -> Mapping[TableName, Sequence[LateRejection]]:
+        """Called before each `commit`. A transactional target can apply its buffered changes, and return those that do not fit."""
+        return {}
 
     @abstractmethod
     async def commit(self, states: Mapping[TableName, str]) -> None:

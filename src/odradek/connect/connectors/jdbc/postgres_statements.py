@@ -31,17 +31,18 @@ def upsert_statement(table: str, rows: NewRows, key: Sequence[str], updated: Seq
     return f"{insert_statement(table, rows, overrides_identity=overrides_identity)} ON CONFLICT ({', '.join(map(quoted, key))}) DO {action}"
 
 
-def update_statement(table: str, rows: NewRows, key: Sequence[str], updated: Sequence[str]) -> str:
+def update_statement(table: str, rows: NewRows, key: Sequence[str], updated: Sequence[str], null_columns: Collection[str] = ()) -> str:
     changes = ", ".join(f"{quoted(column)} = {rows.values[column]}" for column in updated)
-    return f"UPDATE {table} AS target SET {changes} FROM {rows.source} WHERE {_matches(rows, key, ())}"
+    return f"UPDATE {table} AS target SET {changes} FROM {rows.source} WHERE {key_matches(rows, key, null_columns)}"
 
 
 def delete_statement(table: str, rows: NewRows, key: Sequence[str], null_columns: Collection[str] = ()) -> str:
     """It deletes the rows whose key has NULL in exactly the `null_columns`. IS NOT DISTINCT FROM could not use an index."""
-    return f"DELETE FROM {table} AS target USING {rows.source} WHERE {_matches(rows, key, null_columns)}"
+    return f"DELETE FROM {table} AS target USING {rows.source} WHERE {key_matches(rows, key, null_columns)}"
 
 
-def _matches(rows: NewRows, key: Sequence[str], null_columns: Collection[str]) -> str:
+def key_matches(rows: NewRows, key: Sequence[str], null_columns: Collection[str]) -> str:
+    """The condition that the row `target` has the key of a new row."""
     tests = [rows.condition]
     for column in key:
         stored, new = f"target.{quoted(column)}", rows.values[column]

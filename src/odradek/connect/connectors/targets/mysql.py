@@ -10,8 +10,10 @@ from __future__ import annotations
 
 import re
 import secrets
+from collections import Counter
 from collections.abc import Generator, Hashable, Mapping, Sequence
 from contextlib import suppress
+from itertools import compress
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
 
 from odradek.changes.rows import Column, Row, RowBatch, RowType, Table, TableChange, TableName
@@ -24,7 +26,7 @@ from odradek.connect.core.copy_settings import STATE_TABLE
 from odradek.connect.data.database_table import Table as ListedTable
 from odradek.connect.databases.mysql_listings import rows_of_table
 from odradek.connect.plugin.errors import ConnectError
-from odradek.connect.plugin.row_target import CannotAlter, StoredCopy
+from odradek.connect.plugin.row_target import CannotAlter, LateRejection, StoredCopy
 from odradek.values.conversion import Convert
 
 if TYPE_CHECKING:
@@ -33,9 +35,13 @@ if TYPE_CHECKING:
 POSTPONED_ROWS_MAX: Final = 100_000
 _TOKEN: Final = re.compile(r" ?odradek-sink:([0-9a-f]{32})")
 _KEY_INDEX: Final = "odradek_key"
+# The primary key of a table whose own key can have NULLs, on a server that requires one.
+_ROW_NUMBER: Final = "odradek_row_number"
+_REQUIRES_KEY: Final = "SHOW VARIABLES WHERE variable_name IN ('sql_require_primary_key', 'innodb_force_primary_key') AND value = 'ON'"
 _STATEMENT_RESERVE_BYTES: Final = 256 << 10
-# A NULL, a duplicate, a value that is out of range, truncated, invalid or too long, invalid JSON, a violated CHECK, and a row too large.
-_VALUE_CODES: Final = frozenset({1048, 1062, 1118, 1264, 1265, 1292, 1366, 1367, 1406, 3140, 3157, 3819, 4025})
+# A NULL, a duplicate, a value that is out of range, truncated, invalid or too long, invalid JSON, a violated CHECK, a row too large,
+# a missing partition, and a trigger's SIGNAL.
+_VALUE_CODES: Final = frozenset({1048, 1062, 1118, 1264, 1265, 1292, 1366, 1367, 1406, 1526, 1644, 3140, 3157, 3819, 4025})
 # A column that is missing or exists, and a default that its type cannot have.
 _UNALTERABLE_CODES: Final = _VALUE_CODES | {1054, 1060, 1064, 1067, 1091, 1101}
 _DUPLICATE: Final = 1062
@@ -62,6 +68,14 @@ class _Layout(NamedTuple):
     written: tuple[int, ...]
     # Whether a row can conflict with another one than that with its key.
     has_other_unique_key: bool
+    # By each column that the target's owner has added, an expression that reads it exactly.
+    other_columns: Mapping[str, str]
+
+
+class _Postponed(NamedTuple):
+    row: Row
+    batch: int
+    position: int
 
 
 def _code_of(error: BaseException) -> object:
@@ -77,7 +91,9 @@ class MySqlTarget(SqlTarget):
         self._stored: dict[TableName, _Stored] = {}
         self._layouts: dict[TableName, _Layout] = {}
         # By key, the rows whose unique value another row has so far. A later change of the transaction can free it.
-        self._postponed: dict[Table, dict[Hashable, Row]] = {}
+        self._postponed: dict[Table, dict[Hashable, _Postponed]] = {}
+        self._batch_counts: Counter[TableName] = Counter()
+        self._requires_key = False
 
     def location(self, name: TableName) -> str:
         return f"{self._database_name}.{_table_name(name)}"
@@ -88,6 +104,7 @@ class MySqlTarget(SqlTarget):
         ((self._database_name, version, packet_bytes),) = self._run("SELECT DATABASE(), VERSION(), @@max_allowed_packet")
         if not self._database_name:
             raise ConnectError("the URL names no database")
+        self._requires_key = bool(self._run(_REQUIRES_KEY))
         # Keys that differ in case or in trailing spaces must stay apart.
         self._key_collation = "utf8mb4_nopad_bin" if "MariaDB" in version else "utf8mb4_0900_bin"
         self._row_bytes_max = max(packet_bytes - _STATEMENT_RESERVE_BYTES, packet_bytes // 2)
@@ -172,7 +189,13 @@ class MySqlTarget(SqlTarget):
 
     def _creation(self, name: str, table: Table) -> str:
         definitions = ", ".join(self._definition(column, table) for column in table.columns)
-        return f"CREATE TABLE {quoted(name)} ({definitions}, {_key_definition(table)}) ENGINE = InnoDB DEFAULT CHARSET = utf8mb4"
+        keys = ", ".join([_key_definition(table), *self._row_number(table)])
+        return f"CREATE TABLE {quoted(name)} ({definitions}, {keys}) ENGINE = InnoDB DEFAULT CHARSET = utf8mb4"
+
+    def _row_number(self, table: Table) -> list[str]:
+        """The definition of that column, if the table needs it."""
+        is_needed = self._requires_key and has_nullable_key(table)
+        return [f"{_ROW_NUMBER} bigint unsigned NOT NULL AUTO_INCREMENT INVISIBLE PRIMARY KEY"] if is_needed else []
 
     def _check(self, table: Table) -> None:
         """DDL cannot be rolled back, so it tries a table with another name. The first statement proves that it can drop that."""
@@ -201,13 +224,13 @@ class MySqlTarget(SqlTarget):
         keys: dict[str, set[str]] = {}
         for index, column, part in self._describe(_UNIQUE_KEYS, _table_name(name)):
             keys.setdefault(index, set()).add("" if part else str(column).lower())
-        return keys
+        return {index: columns for index, columns in keys.items() if columns != {_ROW_NUMBER}}
 
     def _existing_columns(self, name: TableName) -> dict[str, list[Any]]:
         return {column.lower(): rest for column, *rest in self._describe(_COLUMNS, _table_name(name))}
 
     def _other_columns(self, table: Table) -> list[str]:
-        return sorted(self._existing_columns(table.name).keys() - _lower([column.name for column in table.columns]))
+        return sorted(self._existing_columns(table.name).keys() - _lower([column.name for column in table.columns]) - {_ROW_NUMBER})
 
     def _missing_parts(self, table: Table) -> list[str]:
         """What ALTER TABLE has to add to an existing table. Raises ConnectError if one of its columns would change values."""
@@ -280,7 +303,13 @@ class MySqlTarget(SqlTarget):
             if column.name.lower() not in existing:
                 place = f"AFTER {quoted(new.columns[position - 1].name)}" if position else "FIRST"
                 parts.append(f"ADD {self._definition(column, new)} {place}")
-        self._alter_table(old.name, new.name, [*parts, *([f"ADD {_key_definition(new)}"] if has_new_key else [])], state)
+        if has_new_key:
+            parts.append(f"ADD {_key_definition(new)}")
+            if _ROW_NUMBER not in existing:
+                parts += [f"ADD {definition}" for definition in self._row_number(new)]
+            elif not has_nullable_key(new):
+                parts.insert(0, f"DROP {_ROW_NUMBER}")
+        self._alter_table(old.name, new.name, parts, state)
 
     # Rows
 
@@ -289,17 +318,23 @@ class MySqlTarget(SqlTarget):
             existing = self._existing_columns(table.name)
             generated = {name for name, (_, _, extra) in existing.items() if extra in ("STORED GENERATED", "VIRTUAL GENERATED")}
             written = tuple(position for position, column in enumerate(table.columns) if column.name.lower() not in generated)
-            self._layouts[table.name] = _Layout(written, len(self._unique_keys(table.name)) > 1)
+            added = existing.keys() - generated - _lower([column.name for column in table.columns]) - {_ROW_NUMBER}
+            # MySQL prints only six digits of a float.
+            others = {name: quoted(name) + (" + 0e0" if existing[name][0].startswith("float") else "") for name in sorted(added)}
+            self._layouts[table.name] = _Layout(written, len(self._unique_keys(table.name)) > 1, others)
         return self._layouts[table.name]
 
     def _write(self, batch: RowBatch) -> list[tuple[Row, str]]:
         key_of, postponed = tuple_getter(batch.table.key_positions), self._postponed.setdefault(batch.table, {})
         for key in (*map(key_of, batch.upserts), *batch.deletes) if postponed else ():
             postponed.pop(hashable_key(key), None)
-        rejected = []
-        for row, problem in self._write_now(batch):
+        batch_number = self._batch_counts[batch.table.name]
+        self._batch_counts[batch.table.name] += 1
+        failures, rejected = self._write_now(batch), []
+        positions = {id(row): position for position, row in enumerate(batch.upserts)} if failures else {}
+        for row, problem in failures:
             if problem == _DUPLICATE_PROBLEM and len(postponed) < POSTPONED_ROWS_MAX:
-                postponed[hashable_key(key_of(row))] = row
+                postponed[hashable_key(key_of(row))] = _Postponed(row, batch_number, positions[id(row)])
             else:
                 rejected.append((row, problem))
         return rejected
@@ -309,17 +344,56 @@ class MySqlTarget(SqlTarget):
         writer = MySqlWriter(self._attempt, _table_name(table.name))
         rows, literals, rejected = _with_literals(table.columns, layout.written, batch.upserts)
         key_of, deleted = tuple_getter(table.key_positions), list(batch.deletes)
+        names = [table.columns[position].name for position in layout.written]
         # No unique index finds a key with a NULL, and another index could find the wrong row.
-        if layout.has_other_unique_key:
-            deleted += map(key_of, rows)
-        elif has_nullable_key(table):
-            deleted += [key for key in map(key_of, rows) if None in key]
+        is_ambiguous = [layout.has_other_unique_key or None in key_of(row) for row in rows]
+        if not layout.other_columns:
+            deleted += map(key_of, compress(rows, is_ambiguous))
         # The table cannot have a row whose key has no literal.
         _, key_literals, _ = _with_literals(table.key_columns, range(len(table.key)), deleted)
         writer.delete(table.key, key_literals)
+        inserted = list(range(len(rows)))
+        if layout.other_columns:
+            inserted = []
+            for position, row in enumerate(rows):
+                condition = _key_condition(table, row) if is_ambiguous[position] else ""
+                if not condition or not self._run(f"SELECT 1 FROM {quoted(_table_name(table.name))} WHERE {condition}"):
+                    inserted.append(position)
+                    continue
+                changes = ", ".join(map("{} = {}".format, map(quoted, names), literals[position]))
+                if problem := self._attempt(f"UPDATE {quoted(_table_name(table.name))} SET {changes} WHERE {condition}"):
+                    rejected.append((row, problem))
+        failures = writer.insert(names, [literals[position] for position in inserted], updated=() if layout.has_other_unique_key else names)
+        return rejected + [(rows[inserted[number]], problem) for number, problem in failures]
+
+    def _replace_rows(self, table: Table, rows: Sequence[Row]) -> list[tuple[Row, str]]:
+        """Delete all rows before inserting them, so that they can swap unique values. They keep the values of the owner's columns."""
+        layout, target = self._layout(table), quoted(_table_name(table.name))
+        writer = MySqlWriter(self._attempt, _table_name(table.name))
         names = [table.columns[position].name for position in layout.written]
-        failures = writer.insert(names, literals, updated=() if layout.has_other_unique_key else names)
+        rows, literals, rejected = _with_literals(table.columns, layout.written, rows)
+        completed = []
+        for row, row_literals in zip(rows, literals, strict=True):
+            condition = _key_condition(table, row)
+            stored = self._run(f"SELECT {', '.join(layout.other_columns.values())} FROM {target} WHERE {condition}")
+            kept = map(self._driver_connection().escape, stored[0]) if stored else ["DEFAULT"] * len(layout.other_columns)
+            completed.append([*row_literals, *kept])
+            self._run(f"DELETE FROM {target} WHERE {condition}")
+        failures = writer.insert([*names, *layout.other_columns], completed, updated=())
         return rejected + [(rows[position], problem) for position, problem in failures]
+
+    def _write_postponed(self, table: Table, rows: Sequence[Row]) -> list[tuple[Row, str]]:
+        if not self._layout(table).other_columns:
+            return self._write_now(RowBatch(table, rows))
+        rejected: list[tuple[Row, str]] = []
+        self._run("SAVEPOINT replacing")
+        while failures := self._replace_rows(table, rows):
+            # A rejected row keeps its earlier version, which can conflict with further rows.
+            self._run("ROLLBACK TO SAVEPOINT replacing")
+            rejected += failures
+            failed = {id(row) for row, _ in failures}
+            rows = [row for row in rows if id(row) not in failed]
+        return rejected
 
     def _attempt(self, text: str) -> str | None:
         """Return the problem if the statement fails because of a value."""
@@ -340,11 +414,20 @@ class MySqlTarget(SqlTarget):
             return f"MySQL cannot store {f'its value of {found[1]}' if found else 'one of its values'} (error {_code_of(error)})"
         return None
 
-    def _finish(self, states: Mapping[TableName, str]) -> None:
+    def _flush(self) -> dict[TableName, list[LateRejection]]:
         postponed, self._postponed = self._postponed, {}
-        for table, rows in postponed.items():
-            if rows and (rejected := self._write_now(RowBatch(table, list(rows.values())))):
-                raise ConnectError(f"{self.location(table.name)} rejects a row, because {rejected[0][1]}")
+        self._batch_counts.clear()
+        # The owner can add a column or an index between two transactions.
+        self._layouts.clear()
+        rejections: dict[TableName, list[LateRejection]] = {}
+        for table, by_key in postponed.items():
+            by_row = {id(entry.row): entry for entry in by_key.values()}
+            for row, problem in self._write_postponed(table, [entry.row for entry in by_key.values()]) if by_key else ():
+                entry = by_row[id(row)]
+                rejections.setdefault(table.name, []).append(LateRejection(entry.batch, False, entry.position, problem))
+        return rejections
+
+    def _finish(self, states: Mapping[TableName, str]) -> None:
         for name, state in states.items():
             self._replace_state(name, state)
 
@@ -366,6 +449,11 @@ def _lower(names: Sequence[str]) -> set[str]:
 def _key_definition(table: Table) -> str:
     kind = f"UNIQUE KEY {_KEY_INDEX}" if has_nullable_key(table) else "PRIMARY KEY"
     return f"{kind} ({', '.join(map(quoted, table.key))})"
+
+
+def _key_condition(table: Table, row: Row) -> str:
+    _, (literals,), _ = _with_literals(table.columns, table.key_positions, [row])
+    return " AND ".join(map("{} <=> {}".format, map(quoted, table.key), literals))
 
 
 def _with_literals(

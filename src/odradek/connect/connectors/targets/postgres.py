@@ -7,7 +7,7 @@ Nothing outlasts a transaction except empty temporary tables, so a pooler can be
 from __future__ import annotations
 
 import re
-from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence, Set
 from contextlib import contextmanager
 from functools import partial
 from hashlib import blake2b
@@ -17,14 +17,16 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
 from odradek.changes.rows import Column, Row, RowBatch, RowType, Table, TableChange, TableName
 from odradek.connect.connectors.batching import rejected_items
 from odradek.connect.connectors.jdbc.settings import JdbcSinkSettings
-from odradek.connect.connectors.targets.postgres_merge import Stage, merge_statement
+from odradek.connect.connectors.targets.postgres_apply import StagedTransaction, state_of
+from odradek.connect.connectors.targets.postgres_enums import enum_columns, label_statements
+from odradek.connect.connectors.targets.postgres_merge import Stage
 from odradek.connect.connectors.targets.postgres_types import column_type, copy_lines, input_format, output_parser, stores_exactly
 from odradek.connect.connectors.targets.sql_target import LOCK_TIMEOUT_S, SqlTarget, has_nullable_key, plan_rebuild
 from odradek.connect.copying.decoding import tuple_getter
 from odradek.connect.core.copy_settings import STATE_TABLE
 from odradek.connect.databases.postgres.text_format import identifier, quoted
 from odradek.connect.plugin.errors import ConnectError
-from odradek.connect.plugin.row_target import CannotAlter, StoredCopy
+from odradek.connect.plugin.row_target import CannotAlter, LateRejection, StoredCopy
 from odradek.values.conversion import Convert
 
 if TYPE_CHECKING:
@@ -34,12 +36,11 @@ _NAME_BYTES_MAX: Final = 63
 _LINES_PER_WRITE: Final = 1_000
 # Nothing vacuums a temporary table, but TRUNCATE costs more than deleting a few rows.
 _DEAD_ROWS_MAX: Final = 2_000
-_UNIQUE_VIOLATION: Final = "23505"
-_FOREIGN_KEY_VIOLATION: Final = "23503"
 # By SQLSTATE: an invalid value, a domain's constraint, a syntax error in a value, and a value that is too large or too deep.
 _VALUE_STATES: Final = ("22", "23514", "23502", "42601", "54")
 # A cast that is missing or fails, and a column that exists or is missing.
 _UNALTERABLE_STATES: Final = ("22", "42804", "42846", "42701", "42703")
+_STAGE_COLUMNS: Final = "0 AS batch, false AS is_delete, 0 AS line, NULL::text AS problem"
 _STAGED_COLUMN: Final = re.compile(r"\bc(\d+)\b")
 _FIND: Final = """
     SELECT c.oid::bigint, c.relkind, EXISTS (SELECT FROM pg_constraint WHERE contype = 'f' AND c.oid IN (conrelid, confrelid)),
@@ -54,7 +55,9 @@ _UNIQUE_KEYS: Final = """
     SELECT ARRAY(SELECT attname::text FROM pg_attribute WHERE attrelid = indrelid AND attnum = ANY (indkey[0:indnkeyatts - 1])), conname
     FROM pg_index LEFT JOIN pg_constraint ON conindid = indexrelid AND contype IN ('p', 'u')
     WHERE indrelid = %s::regclass AND indisunique AND indisvalid AND indimmediate AND indpred IS NULL AND indexprs IS NULL"""
-_HAS_DELETE_ACTIONS: Final = "SELECT EXISTS (SELECT FROM pg_constraint WHERE confrelid = ANY (%s::regclass[]) AND confdeltype <> 'a')"
+_PRIMARY_KEY: Final = """
+    SELECT conname, ARRAY(SELECT attname::text FROM pg_attribute WHERE attrelid = conrelid AND attnum = ANY (conkey))
+    FROM pg_constraint WHERE conrelid = %s::regclass AND contype = 'p'"""
 
 
 class _Existing(NamedTuple):
@@ -62,10 +65,6 @@ class _Existing(NamedTuple):
 
     type: str
     is_generated: bool
-
-
-def _state_of(error: BaseException) -> str:
-    return getattr(error, "sqlstate", None) or ""
 
 
 @final
@@ -91,10 +90,11 @@ class PostgresTarget(SqlTarget):
         self._default_schema = self._run("SELECT current_schema()")[0][0] or self._default_schema
 
     def _start_transaction(self) -> None:
-        # A frozen task must not keep its locks from its successor.
+        # A frozen task must not keep its locks from its successor. A backlog can take any time, and each call has its own deadline.
         self._run(
             f"SET LOCAL lock_timeout = '{LOCK_TIMEOUT_S}s'; SET LOCAL jit = off; SET LOCAL standard_conforming_strings = on; "
-            f"SET LOCAL idle_in_transaction_session_timeout = {self._settings.database_timeout_ms}; SET CONSTRAINTS ALL DEFERRED"
+            f"SET LOCAL idle_in_transaction_session_timeout = {self._settings.database_timeout_ms}; SET LOCAL statement_timeout = 0; "
+            "SET CONSTRAINTS ALL DEFERRED"
         )
 
     def _reason(self, error: BaseException) -> str:
@@ -114,7 +114,7 @@ class PostgresTarget(SqlTarget):
         try:
             yield
         except (self.driver_error, UnicodeEncodeError) as error:
-            if _state_of(error) or isinstance(error, UnicodeEncodeError):
+            if state_of(error) or isinstance(error, UnicodeEncodeError):
                 self._run("ROLLBACK TO attempt; RELEASE attempt")
             raise
         self._run("RELEASE attempt")
@@ -188,7 +188,7 @@ class PostgresTarget(SqlTarget):
         _check_names(column.name for column in table.columns)
         self._prepare_schema(table.name)
         definitions = [f"{quoted(column.name)} {column_type(column, table)}" for column in table.columns]
-        self._run(f"CREATE TABLE {self._quoted(table.name)} ({', '.join(definitions)}, {_key_definition(table)})")
+        self._run(f"CREATE TABLE {self._quoted(table.name)} ({', '.join(definitions)}, PRIMARY KEY ({_key_list(table)}))")
         self._claim(table.name, state)
 
     def _missing_parts(self, table: Table) -> list[str]:
@@ -202,8 +202,35 @@ class PostgresTarget(SqlTarget):
             elif not stores_exactly(existing[column.name].type, column, table):
                 raise ConnectError(f"its column {column.name} has the type {existing[column.name].type}. Change that to {wanted}")
         if not any(set(columns) == set(table.key) for columns, _ in self._run(_UNIQUE_KEYS, (self._quoted(table.name),))):
-            parts.append(f"ADD {_key_definition(table)}")
+            parts += self._key_additions(table, existing.keys())
         return parts
+
+    def _key_additions(self, table: Table, existing: Set[str]) -> list[str]:
+        """A view's key is the primary key too, unless a row has a NULL in it or the table has another primary key."""
+        target = self._quoted(table.name)
+        if has_nullable_key(table):
+            any_null = " OR ".join(f"{quoted(column)} IS NULL" for column in table.key)
+            has_nulls = existing >= set(table.key) and self._run(f"SELECT FROM {target} WHERE {any_null} LIMIT 1")
+            if self._run(_PRIMARY_KEY, (target,)):
+                return [f"ADD UNIQUE ({_key_list(table)})"]
+            if has_nulls:
+                return _nullable_key_parts(table)
+        return [f"ADD PRIMARY KEY ({_key_list(table)})"]
+
+    def _allow_null_keys(self, table: Table) -> None:
+        """A primary key cannot have a NULL. If the target does not let the sink replace it, such rows are rejected later."""
+        for constraint, columns in self._run(_PRIMARY_KEY, (self._quoted(table.name),)):
+            if set(columns) != set(table.key):
+                continue
+            try:
+                with self._savepoint():
+                    self._alter_table(table.name, [f"DROP CONSTRAINT {quoted(constraint)}"])
+                    optional = [f"ALTER {quoted(column.name)} DROP NOT NULL" for column in table.key_columns if column.is_nullable]
+                    self._alter_table(table.name, [*optional, *_nullable_key_parts(table)])
+            except self.driver_error as error:
+                # The user does not own the table, or a foreign key or a view depends on the primary key.
+                if not state_of(error).startswith(("42501", "2BP01")):
+                    raise
 
     def _complete(self, table: Table) -> None:
         if not self._existing_columns(table.name).keys() >= set(table.key):
@@ -231,7 +258,7 @@ class PostgresTarget(SqlTarget):
                 self._alter_table(name, [*_retypings(change, ""), *(self._addition(column, change) for column in change.added)])
                 self._alter_table(name, [f"ALTER {quoted(column)} DROP DEFAULT" for column in change.defaults])
         except self.driver_error as error:
-            if not _state_of(error).startswith(_UNALTERABLE_STATES):
+            if not state_of(error).startswith(_UNALTERABLE_STATES):
                 raise
             self._states = known_states
             raise CannotAlter(self._reason(error)) from error
@@ -290,14 +317,14 @@ class PostgresTarget(SqlTarget):
     def _stage(self, table: Table) -> Stage:
         if table.name not in self._stages:
             existing, target = self._existing_columns(table.name), self._quoted(table.name)
-            name = "pg_temp.odradek_" + blake2b(repr((target, table.columns, existing)).encode(), digest_size=12).hexdigest()
-            columns = ", ".join(f"{quoted(column.name)} AS c{position}" for position, column in enumerate(table.columns))
-            self._run(
-                f"CREATE TEMPORARY TABLE IF NOT EXISTS {name} AS "
-                f"SELECT 0 AS batch, false AS is_delete, {columns} FROM {target} WITH NO DATA"
+            name = (
+                "pg_temp.odradek_" + blake2b(repr((target, table.columns, existing, _STAGE_COLUMNS)).encode(), digest_size=12).hexdigest()
             )
+            columns = ", ".join(f"{quoted(column.name)} AS c{position}" for position, column in enumerate(table.columns))
+            self._run(f"CREATE TEMPORARY TABLE IF NOT EXISTS {name} AS SELECT {_STAGE_COLUMNS}, {columns} FROM {target} WITH NO DATA")
             generated = frozenset(column for column, described in existing.items() if described.is_generated)
-            self._stages[table.name] = Stage(name, target, table, generated)
+            has_other_columns = bool(existing.keys() - generated - {column.name for column in table.columns})
+            self._stages[table.name] = Stage(name, target, table, generated, has_other_columns, enum_columns(self._run, target, table))
         return self._stages[table.name]
 
     def _write(self, batch: RowBatch) -> list[tuple[Row, str]]:
@@ -308,15 +335,27 @@ class PostgresTarget(SqlTarget):
         stage.has_deletes |= bool(batch.deletes)
         if has_nullable_key(table):
             keys = [*map(tuple_getter(table.key_positions), batch.upserts), *batch.deletes]
+            had_null_keys = bool(stage.null_patterns)
             stage.null_patterns.update(tuple(value is None for value in key) for key in keys if None in key)
+            if stage.null_patterns and not had_null_keys:
+                self._allow_null_keys(table)
+        if statements := label_statements(stage.enums, batch.upserts):
+            self._commit_separately(statements)
         # The table cannot have a row whose key does not fit its type.
-        rejected_items(batch.deletes, partial(self._copy, stage, table.key_positions, True))
-        return rejected_items(batch.upserts, partial(self._copy, stage, range(len(table.columns)), False))
+        rejected_items(range(len(batch.deletes)), partial(self._copy, stage, table.key_positions, True, batch.deletes))
+        rejected = rejected_items(range(len(batch.upserts)), partial(self._copy, stage, range(len(table.columns)), False, batch.upserts))
+        return [(batch.upserts[number], problem) for number, problem in rejected]
 
-    def _copy(self, stage: Stage, positions: Sequence[int], is_delete: bool, rows: Sequence[Row]) -> str | None:
-        columns = [stage.table.columns[position] for position in positions]
-        lines = copy_lines(f"{stage.batch_count}\t{int(is_delete)}", columns, rows)
-        statement = f"COPY {stage.name} (batch, is_delete, {', '.join(f'c{position}' for position in positions)}) FROM STDIN"
+    def _commit_separately(self, statements: Sequence[str]) -> None:
+        with self.connection.engine.connect() as connection, connection.begin():
+            cursor: Any = connection.connection.cursor()
+            cursor.execute("; ".join([f"SET LOCAL lock_timeout = '{LOCK_TIMEOUT_S}s'", *statements]))
+
+    def _copy(self, stage: Stage, positions: Sequence[int], is_delete: bool, all_rows: Sequence[Row], numbers: Sequence[int]) -> str | None:
+        """`numbers` are consecutive."""
+        columns, rows = [stage.table.columns[position] for position in positions], all_rows[numbers[0] : numbers[-1] + 1]
+        lines = copy_lines(f"{stage.batch_count}\t{int(is_delete)}", numbers, columns, rows)
+        statement = f"COPY {stage.name} (batch, is_delete, line, {', '.join(f'c{position}' for position in positions)}) FROM STDIN"
         try:
             with self._savepoint(), self._cursor() as cursor, cursor.copy(statement) as stream:
                 while some := list(islice(lines, _LINES_PER_WRITE)):
@@ -324,7 +363,7 @@ class PostgresTarget(SqlTarget):
         except UnicodeEncodeError:
             return "the encoding of the database lacks one of its characters"
         except self.driver_error as error:
-            if not _state_of(error).startswith(_VALUE_STATES):
+            if not state_of(error).startswith(_VALUE_STATES):
                 raise
             return _value_problem(stage.table, error, rows[0] if not is_delete else ())
         return None
@@ -332,36 +371,19 @@ class PostgresTarget(SqlTarget):
     def _finish(self, states: Mapping[TableName, str]) -> None:
         for name, state in states.items():
             self._replace_state(name, state)
+
+    def _flush(self) -> dict[TableName, list[LateRejection]]:
         stages, self._stages = list(self._stages.values()), {}
         if not stages:
-            return
-        try:
-            self._merge(stages)
-        except self.driver_error as error:
-            if _state_of(error) not in (_UNIQUE_VIOLATION, _FOREIGN_KEY_VIOLATION):
-                raise
-            remedy = "Drop that constraint in the target unless the source has it too, and otherwise make it DEFERRABLE"
-            if _state_of(error) == _FOREIGN_KEY_VIOLATION:
-                remedy = "Copy both tables with one sink, or drop that constraint in the target"
-            raise ConnectError(f"the target rejects a transaction: {self._reason(error)}. {remedy}") from error
+            return {}
+        rejections = StagedTransaction(stages, self._run, self._savepoint, self.driver_error).apply()
         cleanups = []
         for stage in stages:
             dead_rows = self._dead_rows.get(stage.name, 0) + stage.row_count
             self._dead_rows[stage.name] = 0 if dead_rows > _DEAD_ROWS_MAX else dead_rows
             cleanups.append(f"TRUNCATE {stage.name}" if dead_rows > _DEAD_ROWS_MAX else f"DELETE FROM {stage.name}")
         self._run("; ".join(cleanups))
-
-    def _merge(self, stages: Sequence[Stage]) -> None:
-        """A unique index is checked at each row. Replacing a row would trigger the ON DELETE action of a foreign key."""
-        try:
-            with self._savepoint():
-                self._run(merge_statement(stages, replaces_rows=False))
-        except self.driver_error as error:
-            if _state_of(error) != _UNIQUE_VIOLATION:
-                raise
-            for stage in stages:
-                stage.keeps_rows = self._run(_HAS_DELETE_ACTIONS, ([stage.target],))[0][0]
-            self._run(merge_statement(stages, replaces_rows=True))
+        return {stage.table.name: rejections.get(stage.name, []) for stage in stages}
 
     def _scan(self, connection: Connection, table: Table) -> Generator[Sequence[Any]]:
         connection.begin()
@@ -378,9 +400,13 @@ def _check_names(names: Iterable[str]) -> None:
             raise ConnectError(f"{name!r:.100} is not a name of 1 to {_NAME_BYTES_MAX} bytes, as PostgreSQL needs. Choose another name")
 
 
-def _key_definition(table: Table) -> str:
-    kind = "UNIQUE" if has_nullable_key(table) else "PRIMARY KEY"
-    return f"{kind} ({', '.join(map(quoted, table.key))})"
+def _key_list(table: Table) -> str:
+    return ", ".join(map(quoted, table.key))
+
+
+def _nullable_key_parts(table: Table) -> list[str]:
+    """Without a replica identity, a table in a publication rejects updates and deletes."""
+    return [f"ADD UNIQUE ({_key_list(table)})", "REPLICA IDENTITY FULL"]
 
 
 def _retypings(change: TableChange, conversion: str) -> list[str]:

@@ -3,7 +3,8 @@
 PostgreSQL checks foreign keys at the end of a statement. One statement changes all tables, so they are checked only at the source's commit,
 whatever their order and their cycles, and without any privilege.
 
-A *stage* is a temporary table. Its rows have the number of their batch, whether they are deletes, and the columns c0, c1 and so on.
+A *stage* is a temporary table. Its rows have the number of their batch, whether they are deletes, their line in that batch, the problem
+if the target has rejected them, and the columns c0, c1 and so on.
 """
 
 from __future__ import annotations
@@ -14,7 +15,8 @@ from itertools import compress
 from typing import Final
 
 from odradek.changes.rows import Table
-from odradek.connect.connectors.jdbc.postgres_statements import NewRows, delete_statement, upsert_statement
+from odradek.connect.connectors.jdbc.postgres_statements import NewRows, delete_statement, key_matches, update_statement, upsert_statement
+from odradek.connect.connectors.targets.postgres_enums import EnumColumn
 
 # Two equal keys of these kinds can differ, as 1.0 and 1.00 do.
 _KINDS_WITH_SPELLINGS: Final = ("decimal", "float", "interval", "json", "list")
@@ -28,6 +30,9 @@ class Stage:
     target: str
     table: Table
     generated: frozenset[str]
+    # Whether the target's owner has added columns.
+    has_other_columns: bool
+    enums: Sequence[EnumColumn]
     batch_count: int = 0
     row_count: int = 0
     has_deletes: bool = False
@@ -35,6 +40,9 @@ class Stage:
     keeps_rows: bool = False
     # For each staged key with a NULL, which of its columns are NULL. No unique index finds such a row.
     null_patterns: set[tuple[bool, ...]] = field(default_factory=set)
+
+    def rows(self, alias: str) -> NewRows:
+        return NewRows(alias, {column.name: f"{alias}.c{position}" for position, column in enumerate(self.table.columns)})
 
 
 def merge_statement(stages: Sequence[Stage], *, replaces_rows: bool) -> str:
@@ -46,25 +54,41 @@ def merge_statement(stages: Sequence[Stage], *, replaces_rows: bool) -> str:
 def _steps(prefix: str, stage: Stage, replaces_rows: bool) -> list[str]:
     table, latest = stage.table, f"{prefix}_latest"
     staged_key = ", ".join(f"c{position}" for position in table.key_positions)
-    query = f"SELECT * FROM {stage.name}"
+    query = f"SELECT * FROM {stage.name} WHERE problem IS NULL"
     if stage.batch_count > 1:
-        query = f"SELECT DISTINCT ON ({staged_key}) * FROM {stage.name} ORDER BY {staged_key}, batch DESC"
+        query = f"SELECT DISTINCT ON ({staged_key}) * FROM {stage.name} WHERE problem IS NULL ORDER BY {staged_key}, batch DESC"
     # A temporary table has no statistics, so only the limit shows the planner how few rows there are.
     steps = [f"{latest} AS ({query} LIMIT {stage.row_count})"]
-    values = {column.name: f"{latest}.c{position}" for position, column in enumerate(table.columns)}
-    staged = NewRows(latest, values)
-    deletes = [delete_statement(stage.target, staged, table.key, set(compress(table.key, nulls))) for nulls in sorted(stage.null_patterns)]
-    if replaces_rows:
-        deletes.append(delete_statement(stage.target, staged, table.key))
-    elif stage.has_deletes:
-        deletes.append(delete_statement(stage.target, staged._replace(condition=f"{latest}.is_delete"), table.key))
+    staged = stage.rows(latest)
+    deleted, upserted = staged._replace(condition=f"{latest}.is_delete"), staged._replace(condition=f"NOT {latest}.is_delete")
+    null_keys = [set(compress(table.key, nulls)) for nulls in sorted(stage.null_patterns)]
+    # A row with a NULL in its key is replaced, unless that would lose the owner's columns.
+    earlier = [delete_statement(stage.target, deleted if stage.has_other_columns else staged, table.key, nulls) for nulls in null_keys]
+    if replaces_rows or stage.has_deletes:
+        earlier.append(delete_statement(stage.target, staged if replaces_rows else deleted, table.key))
     condition = "NOT is_delete"
-    for number, statement in enumerate(deletes):
+    for nulls in null_keys if stage.has_other_columns else ():
+        condition += f" AND NOT EXISTS (SELECT FROM {stage.target} AS target WHERE {key_matches(staged, table.key, nulls)})"
+        if updated := _updated_columns(stage):
+            earlier.append(update_statement(stage.target, upserted, table.key, updated, nulls))
+    for number, statement in enumerate(earlier):
         steps.append(f"{prefix}_{number} AS ({statement} RETURNING 1)")
         # Only reading its result orders a step before another one.
         condition += f" AND (SELECT count(*) FROM {prefix}_{number}) >= 0"
-    written = {name: value for name, value in values.items() if name not in stage.generated}
-    fixed = {column.name for column in table.key_columns if column.type.kind not in _KINDS_WITH_SPELLINGS}
-    updated = [name for name in written if name not in fixed]
-    upserts = upsert_statement(stage.target, NewRows(latest, written, condition), table.key, updated, overrides_identity=True)
-    return [*steps, f"{prefix}_upserts AS ({upserts})"]
+    return [*steps, f"{prefix}_upserts AS ({_upsert(stage, staged._replace(condition=condition))})"]
+
+
+def row_statement(stage: Stage, variable: str) -> str:
+    """PL/pgSQL that applies the staged change in a record variable."""
+    row = stage.rows(variable)._replace(source="(SELECT) AS single")
+    return f"IF {variable}.is_delete THEN {delete_statement(stage.target, row, stage.table.key)}; ELSE {_upsert(stage, row)}; END IF;"
+
+
+def _updated_columns(stage: Stage) -> list[str]:
+    fixed = {column.name for column in stage.table.key_columns if column.type.kind not in _KINDS_WITH_SPELLINGS}
+    return [column.name for column in stage.table.columns if column.name not in fixed and column.name not in stage.generated]
+
+
+def _upsert(stage: Stage, rows: NewRows) -> str:
+    written = {name: value for name, value in rows.values.items() if name not in stage.generated}
+    return upsert_statement(stage.target, rows._replace(values=written), stage.table.key, _updated_columns(stage), overrides_identity=True)

@@ -109,10 +109,10 @@ def input_format(row_type: RowType) -> Convert | None:
     return array
 
 
-def copy_lines(prefix: str, columns: Sequence[Column], rows: Sequence[Sequence[Any]]) -> Iterator[str]:
-    """Each line starts with `prefix` and a tab. The values are formatted column by column, which takes fewer steps."""
+def copy_lines(prefix: str, numbers: Sequence[int], columns: Sequence[Column], rows: Sequence[Sequence[Any]]) -> Iterator[str]:
+    """Each line starts with `prefix` and its row's number. The values are formatted column by column, which takes fewer steps."""
     texts = [_column_texts(column.type, values) for column, values in zip(columns, zip(*rows, strict=True), strict=True)]
-    return map("\t".join, zip(repeat(prefix), *texts, strict=False))
+    return map("\t".join, zip(repeat(prefix), map(str, numbers), *texts, strict=False))
 
 
 def _column_texts(row_type: RowType, values: Sequence[Any]) -> Sequence[str]:

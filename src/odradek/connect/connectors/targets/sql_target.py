@@ -25,7 +25,7 @@ from odradek.connect.databases.database import Database, is_passing, reason_of
 from odradek.connect.databases.library import sqlalchemy
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.prerequisites import Obstacle
-from odradek.connect.plugin.row_target import Rejection, RowTarget, StoredCopy
+from odradek.connect.plugin.row_target import LateRejection, Rejection, RowTarget, StoredCopy
 from odradek.values.conversion import Convert
 
 if TYPE_CHECKING:
@@ -39,7 +39,7 @@ SCANNED_ROWS: Final = 2_000
 SCANNED_CHARACTERS: Final = 8 << 20
 RECREATE_REMEDY: Final = "Correct that in the target, or drop the table there, and the sink copies it again"
 # A commit may take this much longer than database.timeout.ms for each of its rows.
-_COMMIT_MS_PER_ROW: Final = 1
+_COMMIT_MS_PER_ROW: Final = 5
 _CLOSE_WAIT_S: Final = 2.0
 # PostgreSQL's insufficient privilege, and MySQL's denied database, table, column and operation.
 _DENIALS: Final = ("[42501]", "[1044]", "[1142]", "[1143]", "[1227]")
@@ -64,7 +64,7 @@ def kept_columns(change: TableChange) -> list[tuple[Column, Column]]:
 
 
 def has_nullable_key(table: Table) -> bool:
-    """Such a table gets a unique index in place of a primary key."""
+    """A primary key cannot have the NULLs that such a key may get."""
     return any(column.is_nullable for column in table.key_columns)
 
 
@@ -130,8 +130,12 @@ class SqlTarget(RowTarget):
         """Return the rejected rows with their problems."""
 
     @abstractmethod
+    def _flush(self) -> dict[TableName, list[LateRejection]]:
+        """Write the rows that are left of the transaction."""
+
+    @abstractmethod
     def _finish(self, states: Mapping[TableName, str]) -> None:
-        """Write what is left of the transaction."""
+        """Store the states."""
 
     @abstractmethod
     def _scan(self, connection: Connection, table: Table) -> Generator[Sequence[Any]]:
@@ -291,8 +295,16 @@ class SqlTarget(RowTarget):
         key_of = tuple_getter(batch.table.key_positions)
         return [Rejection(key_of(row), problem) for row, problem in rejected]
 
+    async def flush(self) -> Mapping[TableName, Sequence[LateRejection]]:
+        if not self._uncommitted_rows:
+            return {}
+        return await self.call(self._flush, "the target rejects a transaction", self._uncommitted_rows * _COMMIT_MS_PER_ROW)
+
     async def commit(self, states: Mapping[TableName, str]) -> None:
         def commit() -> None:
+            for name, rejections in self._flush().items():
+                if rejections:
+                    raise ConnectError(f"{self.location(name)} rejects a row, because {rejections[0].problem}")
             self._finish(states)
             self.connection.commit()
 

@@ -1,0 +1,316 @@
+"""Applies a transaction's staged changes to PostgreSQL, without those that the target rejects. Every call blocks.
+
+One statement applies all changes, so one bad row fails them all. Say that order 2 violates a CHECK of the target, and parcel 11 refers to
+that order. The first attempt fails, and a probe marks the order. The second fails on the foreign key, and a query marks the parcel. The
+third applies the rest. Bisection cannot do this, because it would separate rows that are only valid together.
+
+A unique index is checked at each row, so a value that moves to another row can fail although the result is valid. The remedies are:
+
+1. *Replace* the rows: delete and insert them. That would lose the owner's columns, and trigger ON DELETE actions.
+2. In such a table, *park* the changed unique columns at NULL or at an unused value first.
+3. If the target rejects parked values, apply the rows that fit, and then those that had to wait for them.
+
+Each failed attempt marks a change or uses up a remedy, so the attempts end.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager
+from hashlib import blake2b
+from typing import Any, Final, NamedTuple, final
+
+from odradek.connect.connectors.jdbc.postgres_statements import NewRows, insert_statement, key_matches
+from odradek.connect.connectors.targets.postgres_merge import Stage, merge_statement, row_statement
+from odradek.connect.databases.postgres.text_format import identifier, quoted
+from odradek.connect.plugin.row_target import LateRejection
+
+# After this many passes, the rest of a chain of moving values waits for the sink's next retry.
+_PASSES_MAX: Final = 100
+_CONFLICTS: Final = ("23505", "23P01")
+_FOREIGN_KEY_VIOLATIONS: Final = ("23503", "23001")
+_CHECK_VIOLATION: Final = "23514"
+# By SQLSTATE: an invalid value, a violated constraint, a value too large for an index, and an exception that a trigger raises.
+_ROW_STATES: Final = ("22", "23", "54000", "P0001")
+# A probe ends with this error, which undoes it before any foreign key is checked.
+_PROBED: Final = "OD001"
+_REPORT_FUNCTION: Final = f"""
+    CREATE OR REPLACE FUNCTION pg_temp.odradek_report(result text) RETURNS void LANGUAGE plpgsql
+    AS $$BEGIN RAISE SQLSTATE '{_PROBED}' USING DETAIL = coalesce(result, ''); END$$"""
+_HAS_DELETE_ACTIONS: Final = "SELECT EXISTS (SELECT FROM pg_constraint WHERE confrelid = %s::regclass AND confdeltype <> 'a')"
+_ROOT: Final = "SELECT coalesce(pg_partition_root(oid), oid)::oid FROM pg_class WHERE oid = to_regclass(%s)"
+# The columns of unique indexes, their expressions and their predicates, unless a foreign key needs their values.
+_UNIQUE_COLUMNS: Final = """
+    SELECT attname, attnotnull, format_type(atttypid, atttypmod), typcategory FROM pg_attribute JOIN pg_type t ON t.oid = atttypid
+    WHERE attrelid = %s::regclass AND attnum > 0 AND attgenerated = '' AND attidentity <> 'a' AND EXISTS (
+        SELECT FROM pg_index WHERE indrelid = attrelid AND (indisunique OR indisexclusion) AND (attnum = ANY (indkey) OR EXISTS (
+            SELECT FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = indexrelid AND refobjid = attrelid
+                AND refobjsubid = attnum)))
+    AND NOT EXISTS (
+        SELECT FROM pg_constraint WHERE contype = 'f'
+            AND (confrelid = attrelid AND attnum = ANY (confkey) OR conrelid = attrelid AND attnum = ANY (conkey) AND attnotnull))"""
+_FOREIGN_KEYS: Final = """
+    SELECT conname, conrelid, conrelid::regclass::text, ARRAY(
+            SELECT attname::text FROM pg_attribute WHERE attrelid = conrelid AND attnum = ANY (conkey)
+            ORDER BY array_position(conkey, attnum)),
+        confrelid, confrelid::regclass::text, ARRAY(
+            SELECT attname::text FROM pg_attribute WHERE attrelid = confrelid AND attnum = ANY (confkey)
+            ORDER BY array_position(confkey, attnum)),
+        confdeltype IN ('a', 'r'), confupdtype IN ('a', 'r')
+    FROM pg_constraint WHERE contype = 'f' AND conparentid = 0 AND conrelid = %s"""
+
+
+class _ForeignKey(NamedTuple):
+    name: str
+    child_oid: int
+    child: str
+    child_columns: list[str]
+    parent_oid: int
+    parent: str
+    parent_columns: list[str]
+    rejects_deletes: bool
+    rejects_updates: bool
+
+
+def state_of(error: BaseException) -> str:
+    return getattr(error, "sqlstate", None) or ""
+
+
+@final
+class StagedTransaction:
+    """`savepoint` undoes its block after an error of the database. A change is *marked* by the `problem` in its stage."""
+
+    def __init__(
+        self, stages: Sequence[Stage], run: Callable[..., list[Any]], savepoint: Callable[[], AbstractContextManager[None]],
+        driver_error: type[Exception],
+    ) -> None:  # fmt: skip
+        self._stages, self._run, self._savepoint, self._driver_error = stages, run, savepoint, driver_error
+        self._by_oid: dict[int, Stage] = {}
+        self._replaces_rows = False
+        self._parkings: list[str] = []
+        self._has_waiting_rows = False
+        self._partitioned: set[str] = set()
+
+    def apply(self) -> dict[str, list[LateRejection]]:
+        """Return the rejected changes by the name of their stage."""
+        error = self._merge()
+        if error is None:
+            return {}
+        self._prepare_stages()
+        for passes_left in reversed(range(_PASSES_MAX)):
+            while error is not None:
+                self._handle(error)
+                error = self._merge()
+            applied_count = sum(self._change(f"DELETE FROM {stage.name} WHERE problem IS NULL") for stage in self._stages)
+            if not (self._has_waiting_rows and applied_count and passes_left):
+                break
+            self._has_waiting_rows = False
+            for stage in self._stages:
+                self._run(f"UPDATE {stage.name} SET problem = NULL")
+            error = self._merge()
+        query = "SELECT batch - 1, is_delete, line, problem FROM {}"
+        return {stage.name: [LateRejection(*row) for row in self._run(query.format(stage.name))] for stage in self._stages}
+
+    def _attempt(self, *statements: str) -> Any:
+        """Return the error, if rows have caused it."""
+        try:
+            with self._savepoint():
+                self._run("; ".join(statements))
+        except self._driver_error as error:
+            if not state_of(error).startswith((*_ROW_STATES, _PROBED)):
+                raise
+            return error
+        return None
+
+    def _merge(self) -> Any:
+        merge = merge_statement(self._stages, replaces_rows=self._replaces_rows)
+        if self._parkings and self._attempt(*self._parkings, "SELECT pg_temp.odradek_report('')").sqlstate != _PROBED:
+            self._parkings = []
+        return self._attempt(*self._parkings, merge, "SET CONSTRAINTS ALL IMMEDIATE", "SET CONSTRAINTS ALL DEFERRED")
+
+    def _change(self, statement: str) -> int:
+        return int(self._run(f"WITH changed AS ({statement} RETURNING 1) SELECT count(*) FROM changed")[0][0])
+
+    def _literal(self, text: str) -> str:
+        return str(self._run("SELECT quote_literal(%s::text)", (text,))[0][0])
+
+    def _mark(self, stage: Stage, condition: str, problem: str) -> int:
+        return self._change(f"UPDATE {stage.name} staged SET problem = {self._literal(problem)} WHERE problem IS NULL AND {condition}")
+
+    def _prepare_stages(self) -> None:
+        """Keep only the last change of each key, so that marking it does not reveal an earlier one."""
+        self._run(_REPORT_FUNCTION)
+        for stage in self._stages:
+            key = ", ".join(f"c{position}" for position in stage.table.key_positions)
+            ranked = f"SELECT ctid AS place, row_number() OVER (PARTITION BY {key} ORDER BY batch DESC) AS age FROM {stage.name}"
+            self._run(f"DELETE FROM {stage.name} WHERE ctid = ANY (ARRAY(SELECT place FROM ({ranked}) ranked WHERE age > 1))")
+            self._run(f"ANALYZE {stage.name}")
+            self._by_oid[self._run("SELECT %s::regclass::oid", (stage.target,))[0][0]] = stage
+
+    def _handle(self, error: Any) -> None:
+        """Mark changes or prepare a remedy. Raise the error if it concerns no table of the sink."""
+        state, details = state_of(error), error.diag
+        table = identifier(details.schema_name, details.table_name) if details.table_name else ""
+        oid = next((oid for (oid,) in self._run(_ROOT, (table,))), 0) if table else 0
+        stage = self._by_oid.get(oid)
+        if state in _CONFLICTS and not self._replaces_rows:
+            self._prepare_moves()
+            return
+        if state == _CHECK_VIOLATION and table and not details.constraint_name and self._add_default_partition(details):
+            return
+        if state in _FOREIGN_KEY_VIOLATIONS:
+            marked_count = sum(self._mark_references(_ForeignKey(*row)) for row in self._run(_FOREIGN_KEYS, (oid,)))
+        elif state in _CONFLICTS and stage is not None:
+            marked_count = self._mark_duplicates(stage, details.constraint_name)
+            if not marked_count:
+                marked_count = self._probe_rows(stage, marks_conflicts=True)
+                self._has_waiting_rows = True
+        else:
+            suspects = self._stages if stage is None else [stage]
+            marked_count = sum(self._probe_rows(suspect, marks_conflicts=False) for suspect in suspects)
+        if marked_count:
+            return
+        problem = f"PostgreSQL rejects the table's changes together (constraint {details.constraint_name}, SQLSTATE {state})"
+        if stage is None or not self._mark(stage, "true", problem):
+            raise error
+
+    def _prepare_moves(self) -> None:
+        self._replaces_rows = True
+        for stage in self._stages:
+            stage.keeps_rows = stage.has_other_columns or self._run(_HAS_DELETE_ACTIONS, (stage.target,))[0][0]
+            if stage.keeps_rows:
+                self._parkings += self._parking_statements(stage)
+
+    def _parking_statements(self, stage: Stage) -> list[str]:
+        rows, statements = stage.rows("staged"), []
+        for name, is_required, sql_type, category in self._run(_UNIQUE_COLUMNS, (stage.target,)):
+            if name not in rows.values or name in stage.table.key:
+                continue
+            column = quoted(name)
+            if not is_required:
+                parked = "NULL"
+            elif category == "S" or sql_type == "uuid":
+                parked = f"md5(random()::text)::{sql_type}"
+            elif category == "N":
+                # The result is greater than every stored and staged value.
+                stored = f"SELECT max({column}) AS high, min({column}) AS low FROM {stage.target}"
+                staged = f"SELECT max(c{list(rows.values).index(name)}) FROM {stage.name}"
+                parked = f"target.{column} + (SELECT greatest(high, ({staged})) - low + 1 FROM ({stored}) bounds)"
+            else:
+                continue
+            is_changed = f"target.{column}::text IS DISTINCT FROM {rows.values[name]}::text"
+            changed = rows._replace(condition=f"staged.problem IS NULL AND NOT staged.is_delete AND {is_changed}")
+            matches = key_matches(changed, stage.table.key, ())
+            statements.append(f"UPDATE {stage.target} target SET {column} = {parked} FROM {stage.name} staged WHERE {matches}")
+        return statements
+
+    def _add_default_partition(self, details: Any) -> bool:
+        """The records do not have the bounds of the source's new partition. Return whether the table now accepts more rows."""
+        table = identifier(details.schema_name, details.table_name)
+        if table in self._partitioned:
+            return False
+        self._partitioned.add(table)
+        name = f"odradek_default_{blake2b(table.encode(), digest_size=6).hexdigest()}"
+        try:
+            with self._savepoint():
+                self._run(f"CREATE TABLE {identifier(details.schema_name, name)} PARTITION OF {table} DEFAULT")
+        except self._driver_error as error:
+            # The user does not own the table, or it is partitioned by hash.
+            if not state_of(error).startswith("42"):
+                raise
+            return False
+        return True
+
+    def _probe_rows(self, stage: Stage, *, marks_conflicts: bool) -> int:
+        """Try each change alone, and undo it. PostgreSQL's messages can quote values, so the problem has only names."""
+        ignored = (_PROBED, *_FOREIGN_KEY_VIOLATIONS, *(() if marks_conflicts else _CONFLICTS))
+        body = f"""
+            #variable_conflict use_column
+            DECLARE odradek_row record; odradek_constraint text; odradek_column text;
+            BEGIN FOR odradek_row IN SELECT ctid AS place, * FROM {stage.name} WHERE problem IS NULL LOOP
+                BEGIN
+                    {row_statement(stage, "odradek_row")}
+                    RAISE SQLSTATE '{_PROBED}';
+                EXCEPTION WHEN data_exception OR integrity_constraint_violation OR SQLSTATE '54000' OR raise_exception
+                    OR SQLSTATE '{_PROBED}' THEN
+                    GET STACKED DIAGNOSTICS odradek_constraint = CONSTRAINT_NAME, odradek_column = COLUMN_NAME;
+                    CONTINUE WHEN SQLSTATE IN {ignored!r};
+                    UPDATE {stage.name} SET problem = CASE
+                        WHEN SQLSTATE = '54000' THEN 'a value is too large for an index of the target'
+                        WHEN odradek_constraint <> '' THEN format('it violates the constraint "%s" of the target', odradek_constraint)
+                        WHEN odradek_column <> '' THEN format('the target rejects its value of %s', odradek_column)
+                        WHEN SQLSTATE = '{_CHECK_VIOLATION}' THEN 'the target has no partition for it'
+                        ELSE format('a trigger or an expression of the target rejects it (SQLSTATE %s)', SQLSTATE) END
+                    WHERE ctid = odradek_row.place;
+                END;
+            END LOOP; END"""
+        count_marked = f"SELECT count(problem) FROM {stage.name}"
+        ((marked_before,),) = self._run(count_marked)
+        self._run(f"DO {self._literal(body)}")
+        return int(self._run(count_marked)[0][0] - marked_before)
+
+    def _mark_duplicates(self, stage: Stage, constraint: str) -> int:
+        """Mark the rows that conflict even after all other changes. An existing row has precedence over a new one."""
+        rows, key = stage.rows("staged"), stage.table.key
+        pending = rows._replace(condition="staged.problem IS NULL")
+        is_stored = f"EXISTS (SELECT FROM {stage.target} target WHERE {key_matches(rows, key, ())})"
+        written = {name: value for name, value in rows.values.items() if name not in stage.generated}
+        upserts = f"problem IS NULL AND NOT is_delete AND (SELECT count(*) FROM removed) >= 0 ORDER BY {is_stored} DESC, batch, line"
+        insert = insert_statement(stage.target, NewRows(f"{stage.name} staged", written, upserts), overrides_identity=True)
+        is_added = f"EXISTS (SELECT FROM added target WHERE {key_matches(rows, key, ())})"
+        has_key = " AND ".join(f"{rows.values[name]} IS NOT NULL" for name in key)
+        probe = f"""
+            WITH removed AS (DELETE FROM {stage.target} target USING {stage.name} staged WHERE {key_matches(pending, key, ())} RETURNING 1),
+                added AS ({insert} ON CONFLICT DO NOTHING RETURNING {", ".join(map(quoted, key))})
+            SELECT pg_temp.odradek_report(array_agg(staged.ctid)::text) FROM {stage.name} staged
+            WHERE problem IS NULL AND NOT is_delete AND {has_key} AND NOT {is_added}"""
+        try:
+            error = self._attempt(probe)
+        except self._driver_error as failure:
+            # ON CONFLICT does not support a deferrable constraint.
+            if state_of(failure) != "55000":
+                raise
+            return 0
+        if state_of(error) != _PROBED:
+            return self._probe_rows(stage, marks_conflicts=False)
+        if not error.diag.message_detail:
+            return 0
+        places = self._literal(error.diag.message_detail)
+        return self._mark(stage, f"ctid = ANY ({places}::tid[])", f'another row of the target has its value of "{constraint}"')
+
+    def _final_values(self, oid: int, table: str, columns: Sequence[str]) -> str:
+        """A query for these columns as they would be after the unmarked changes. It names them v0, v1 and so on."""
+        stored = ", ".join(f"target.{quoted(name)} AS v{number}" for number, name in enumerate(columns))
+        stage = self._by_oid.get(oid)
+        if stage is None or not stage.rows("other").values.keys() >= set(columns):
+            return f"SELECT {stored} FROM {table} target"
+        rows = stage.rows("other")._replace(condition="other.problem IS NULL")
+        is_changed = f"EXISTS (SELECT FROM {stage.name} other WHERE {key_matches(rows, stage.table.key, ())})"
+        staged = ", ".join(rows.values[name] for name in columns)
+        return (
+            f"SELECT {stored} FROM {table} target WHERE NOT {is_changed} "
+            f"UNION ALL SELECT {staged} FROM {stage.name} other WHERE other.problem IS NULL AND NOT other.is_delete"
+        )
+
+    def _mark_references(self, key: _ForeignKey) -> int:
+        """Mark the rows that would refer to nothing, or else the changes that would remove what a row refers to."""
+
+        def has(query: str, values: Sequence[str]) -> str:
+            matches = " AND ".join(f"final.v{number} = {value}" for number, value in enumerate(values))
+            return f"EXISTS (SELECT FROM ({query}) final WHERE {matches})"
+
+        parents = self._final_values(key.parent_oid, key.parent, key.parent_columns)
+        child, parent = self._by_oid.get(key.child_oid), self._by_oid.get(key.parent_oid)
+        if child is not None and (staged := child.rows("staged").values).keys() >= set(key.child_columns):
+            values = [staged[name] for name in key.child_columns]
+            is_orphan = f"NOT is_delete AND ROW({', '.join(values)}) IS NOT NULL AND NOT {has(parents, values)}"
+            if count := self._mark(child, is_orphan, f'the target lacks the row that its foreign key "{key.name}" refers to'):
+                return count
+        if parent is None:
+            return 0
+        values = [f"former.{quoted(name)}" for name in key.parent_columns]
+        children = self._final_values(key.child_oid, key.child, key.child_columns)
+        is_same = " AND ".join(f"former.{quoted(name)} = {parent.rows('staged').values[name]}" for name in parent.table.key)
+        is_needed = f"EXISTS (SELECT FROM {key.parent} former WHERE {is_same} AND {has(children, values)} AND NOT {has(parents, values)})"
+        is_checked = f"CASE WHEN is_delete THEN {key.rejects_deletes} ELSE {key.rejects_updates} END"
+        return self._mark(parent, f"{is_checked} AND {is_needed}", f'a row of the target refers to it with the foreign key "{key.name}"')
