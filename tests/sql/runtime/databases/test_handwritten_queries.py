@@ -114,6 +114,11 @@ def test_query_gives_the_rows_of_the_database(desk, run, query, runs):
     assert list(run(desk.copy, query, runs)) == expected
 
 
+def test_to_regclass_prints_a_name(desk):
+    query = "SELECT to_regclass('public.tickets') AS name, to_regclass('missing'), to_regclass('tickets')::oid > 0"
+    assert list(without_description(desk.copy, query, [()])) == list(without_description(desk.original, query, [()]))
+
+
 def test_branch_that_is_not_taken_still_needs_valid_names(desk):
     assert list(without_description(desk.copy, f"{IDS} WHERE $1 = '' OR missing = $1::int", [("",)])) == [None]
 

@@ -66,6 +66,9 @@ class CatalogTranslation:
                 node.args["alias"].set("this", exp.to_identifier(f"cte {node.alias}"))
             case exp.Column():
                 node.set("db", None)
+            case exp.Anonymous() if function_name(node) == "to_regclass" and _is_result_column(node):
+                # Elsewhere it is an OID, but PostgreSQL prints it as a name.
+                return self._function("regclass_name", node.expressions)
             case exp.Anonymous() if not _is_relation(node):
                 return self._function(function_name(node), node.expressions)
             case exp.Cast() if node.meta["type"] in _ALIAS_TYPES:
@@ -159,6 +162,12 @@ def _written_subscript(node: exp.Bracket) -> Any:
 
 def _is_relation(call: exp.Anonymous) -> bool:
     return isinstance(call.parent, exp.Table | exp.Lateral) and call.arg_key == "this"
+
+
+def _is_result_column(node: Any) -> bool:
+    """Whether it is a whole item of the outermost SELECT."""
+    item = node.parent if isinstance(node.parent, exp.Alias) else node
+    return item.arg_key == "expressions" and isinstance(item.parent, exp.Select) and item.parent.depth == 1
 
 
 def _type_name(data_type: Any) -> str:
