@@ -40,6 +40,8 @@ class UnusableView(SqlError):
                 f"run CREATE VIEW replacement AS with the query that SELECT pg_get_viewdef({name}) shows. "
                 f"Then run ALTER VIEW replacement RENAME TO {quoted(view.name)} in the database standard."
             )
+            if "NULL::" in view.definition:
+                hint += " If the query casts NULL to an enum, omit that cast."
         super().__init__(f"The view {view.collection} cannot be read here: {reason.rstrip('.')}.", hint=hint)
 
 
