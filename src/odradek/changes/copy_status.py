@@ -51,6 +51,8 @@ class TableCopyStatus(msgspec.Struct, frozen=True):
     problem: str = ""
     # The progress of a first copy, in the offsets that are left to read.
     lag: int = 0
+    # When its last whole comparison with the relation has ended.
+    checked_ms: int | None = None
 
 
 class TableComparison(msgspec.Struct, frozen=True):
@@ -92,3 +94,9 @@ class CopyStatus(msgspec.Struct, frozen=True):
     staleness_seconds: float | None = None
     tables: tuple[TableCopyStatus, ...] = ()
     job: JobStatus | None = None
+
+    @property
+    def checked_ms(self) -> int | None:
+        """The oldest whole check of its tables. None until each has had one."""
+        times = [table.checked_ms or 0 for table in self.tables if table.phase != CopyPhase.DROPPED]
+        return min(times, default=0) or None

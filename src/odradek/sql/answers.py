@@ -16,6 +16,8 @@ _Table: TypeAlias = tuple[str, Iterable[Sequence[object]]]
 
 # Programs unpack whole rows, so a released statement keeps its columns. Further ones appear with EXTENDED.
 _PLAIN_COLUMN_COUNTS: Final = {"views": 5, "database_sources": 7, "database_source": 5, "sinks": 6}
+# A plain listing also has this column. It comes last, so that the others keep their positions in both forms.
+_PLAIN_LAST_COLUMN: Final = "LAST_CHECK"
 
 
 def answer_of(tag: str, entity: Entity | None) -> Answer:
@@ -26,9 +28,10 @@ def answer_of(tag: str, entity: Entity | None) -> Answer:
         return Answer(tag=tag, entity=entity, message=_message(entity), warnings=warnings)
     names, rows = _TABLES[kind](entity)
     columns = tuple(Column(name, STRING) for name in names.split())
-    if not entity.get("extended"):
-        columns = columns[: _PLAIN_COLUMN_COUNTS.get(kind)]
-    texts = [tuple(map(_text, row[: len(columns)])) for row in rows]
+    count = len(columns) if entity.get("extended") else _PLAIN_COLUMN_COUNTS.get(kind, len(columns))
+    positions = [position for position, column in enumerate(columns) if position < count or column.name == _PLAIN_LAST_COLUMN]
+    columns = tuple(columns[position] for position in positions)
+    texts = [tuple(_text(row[position]) for position in positions if position < len(row)) for row in rows]
     return Answer(tag=tag, entity=entity, columns=columns, rows=texts, warnings=warnings)
 
 
@@ -192,8 +195,8 @@ _TABLES: Final[dict[str, Callable[[Entity], _Table]]] = {
     "database_source": _database_source,
     "sinks": _listed(
         "sinks",
-        "NAME RELATION URL STATE STALENESS_SECONDS PROBLEM TABLES LAG CONNECTOR OWNER",
-        *("name", "relation", "url", "state", "stalenessSeconds", "problem", "tableCount", "lag", "connector", "owner"),
+        "NAME RELATION URL STATE STALENESS_SECONDS PROBLEM TABLES LAG CONNECTOR OWNER LAST_CHECK",
+        *("name", "relation", "url", "state", "stalenessSeconds", "problem", "tableCount", "lag", "connector", "owner", "lastCheck"),
     ),
     "sink": _sink,
     "record_layout": _record_layout,

@@ -4,6 +4,7 @@ import random
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from decimal import Decimal
 from urllib.parse import quote, urlsplit
 
 import psycopg
@@ -12,7 +13,7 @@ import pytest
 from odradek.base.identifiers import TopicPartition
 from odradek.base.restored_history import EPOCH_JUMP_MIN
 from odradek.client.admin.admin_client import wall_clock_ms
-from odradek.client.blocking import Admin
+from odradek.client.blocking import Admin, Producer
 from odradek.connect.copying.session import INSPECTION_INTERVAL_S
 from odradek.connect.copying.state import parse_state
 from odradek.connect.copying.task import ACTIVE_S
@@ -394,6 +395,62 @@ def test_copy_of_a_view_has_a_primary_key_and_continues_after_a_long_key_and_a_n
     finally:
         if kind == "mariadb":
             target.run("SET GLOBAL innodb_force_primary_key = OFF")
+
+
+def make_released(stack, sink):
+    """A sink that 0.6.0 has run lacks the entry that enables repairs."""
+    topic, connector = "connect-offsets", sink.path.rpartition("/")[2]
+    (record,) = [record for record in stack.records(topic) if b"copy-repairs" in record.key and connector.encode() in record.key]
+    with Producer(stack.bootstrap) as producer:
+        producer.send(topic, None, key=record.key)
+    stack.connect.post(f"{sink.path}/tasks/0/restart").raise_for_status()
+
+
+def test_sinks_check_their_copies_and_repair_or_report_what_they_find(stack):
+    """All sinks wait for their checks concurrently."""
+    source, names = stack.database("postgresql"), ("restored", "edited", "narrowed", "released")
+    for name in names:
+        source.run(f"CREATE TABLE {name} (id int PRIMARY KEY, price numeric(12,2))")
+        source.run(f"INSERT INTO {name} SELECT n, 5 FROM generate_series(1, 200) n")
+    postgres, mariadb = targets = [stack.database(kind) for kind in KINDS]
+    retypings = {postgres: "ALTER TABLE narrowed ALTER price TYPE numeric({})", mariadb: "ALTER TABLE narrowed MODIFY price decimal({})"}
+    with stack.following(source):
+        released = stack.sink(f"{source.name}.released", postgres)
+        sinks = {(name, target): stack.sink(f"{source.name}.{name}", target) for name in names[:-1] for target in targets}
+        for sink in (released, *sinks.values()):
+            sink.await_status("streaming")
+        make_released(stack, released)
+        for target in targets:
+            target.run("ALTER TABLE edited ADD note text", "UPDATE edited SET note = 'own'", "INSERT INTO edited VALUES (999, 1, NULL)")
+            target.run(retypings[target].format("12,0"))
+        source.run(*(f"UPDATE {name} SET price = 19.49 WHERE id = 2" for name in names))
+        released.await_equal(source, postgres, "SELECT * FROM released")
+        postgres.run("UPDATE released SET price = 5")
+        for target in targets:
+            sinks["restored", target].await_equal(source, target, "SELECT * FROM restored")
+            # The next whole check is then due in ten minutes, so only the recent rows can reveal the restore.
+            assert sinks["restored", target].differences() == {}
+            target.run("UPDATE restored SET price = 5")
+            eventually(lambda target=target: target.rows("SELECT price FROM edited WHERE id = 2"), [(Decimal("19.49"),)], timeout_s=WAIT_S)
+            target.run("UPDATE edited SET price = 0 WHERE id IN (2, 7)")
+        source.run("INSERT INTO restored VALUES (201, 1)")
+
+        for target in targets:
+            narrowed = sinks["narrowed", target]
+            narrowed.await_status("differs", "was altered in the target, and its column price")
+            assert "1 row still differs after the repair" in narrowed.differences("repair")["public.narrowed"]
+            target.run(retypings[target].format("12,2"))
+        for (name, target), sink in sinks.items():
+            sink.await_equal(source, target, f"SELECT id, price FROM {name}")
+            sink.await_status("streaming")
+        for target in targets:
+            assert target.rows("SELECT DISTINCT note FROM edited") == [("own",)]
+
+        released.await_status("differs", "1 row differs in the target, which was restored or changed. `odradek sink compare`")
+        assert postgres.rows("SELECT DISTINCT price FROM released") == [(5,)]
+        assert released.differences("repair") == {"public.released": (0, 0, 1)}
+        released.await_status("streaming")
+        assert all(row[-1].endswith("Z") for row in stack.sql("SHOW SINKS"))
 
 
 def test_copy_stops_at_deleted_records_until_its_table_is_emptied(stack):

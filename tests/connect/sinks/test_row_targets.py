@@ -130,6 +130,8 @@ async def apply(target, table, upserts=(), deletes=(), state="state"):
 
 
 async def assert_has(target, table, rows):
+    if target.finds_rows and (scanned := [pair async for page in target.scan(table) for pair in page][:30]):
+        assert await target.find(table, [key for key, _ in scanned]) == scanned
     form, keys = target.stored_form(table), KeyText(table)
     found = [stored async for page in target.scan(table) for _, stored in page]
     expected = list(map(form, rows))

@@ -155,6 +155,19 @@ class Comparison:
             relation, topic, rows, counts.get("missing", 0), counts.get("extra", 0), counts.get("different", 0), changed, keys
         )
 
+    def count_unexplained(self, is_withheld: Callable[[Change], bool]) -> int:
+        """After `find_differences`. It omits the rows that the sink could not write, and reports already."""
+        count = 0
+        for kind, pickled in self._database.execute("SELECT kind, change FROM differences"):
+            change = pickle.loads(pickled)
+            count += (kind == "extra" or change[2] is not None) and not is_withheld(change)
+        return count
+
+    def reflects(self, changes: Iterable[Change], rows: Iterable[tuple[Key, Any]]) -> bool:
+        """Whether the target's rows for the keys of a few changes show those changes. It needs no other call."""
+        stored = {self._id(key): _digest(self._found_form(form)) for key, form in rows}
+        return all(stored.get(self._id(key)) == (None if row is None else self._row_digest(row)) for _, key, row in changes)
+
     def _shown(self, key: Key) -> str:
         try:
             pairs = zip(self._table.key_columns, key, strict=True)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import math
 from collections import deque
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -51,11 +52,24 @@ class Block(NamedTuple):
 
 
 @dataclass(slots=True)
+class CheckTimes:
+    """The schedule of one copy's background checks, on the monotonic clock."""
+
+    # When the last quick check has started, and when a user's last job has ended.
+    quick_s: float
+    requested_s: float = -math.inf
+    # The earliest times for a whole check, and for finding rows by key.
+    whole_s: float = -math.inf
+    lookup_s: float = -math.inf
+
+
+@dataclass(slots=True)
 class SinkMemory:
     """What a task keeps between its sessions, by relation."""
 
     withheld: dict[str, WithheldKeys] = field(default_factory=dict)
     blocks: dict[str, Block] = field(default_factory=dict)
+    check_times: dict[str, CheckTimes] = field(default_factory=dict)
     # The topics that have lost records which were applied, perhaps after the last commit.
     diverged_topics: set[str] = field(default_factory=set)
 
@@ -78,7 +92,7 @@ class Copies:
         self.waiting_since_ms: int | None = None
 
     @contextmanager
-    def _waiting(self) -> Iterator[None]:
+    def waiting(self) -> Iterator[None]:
         self.waiting_since_ms = monotonic_ms()
         try:
             yield
@@ -88,7 +102,7 @@ class Copies:
     @contextmanager
     def blaming(self, relation: str) -> Iterator[None]:
         try:
-            with self._waiting():
+            with self.waiting():
                 yield
         except ConnectError as error:
             previous = self._memory.blocks.get(relation)
@@ -121,6 +135,7 @@ class Copies:
             if relation.readiness is Readiness.BLOCKED and name not in self._entries.owned:
                 continue
             await self.commit()
+            await self._entries.enable_repairs_if_new()
             with self.blaming(name):
                 await self._reject_loop(name, relations, source_identity)
                 self.by_relation[name] = await self._open(relation, relations)
@@ -164,6 +179,7 @@ class Copies:
         withheld = self._memory.withheld[relation.name] = WithheldKeys()
         copy = TableCopy(relation, state, withheld, self._target)
         if stored is None:
+            await self._entries.store_check(relation.name, None)
             await self._target.create(table, state.text)
         # Two sinks must not keep taking a table from each other.
         elif self._settings.takes_over and (stored.state is None or relation.name not in self._entries.owned):
@@ -256,6 +272,7 @@ class Copies:
         if (state.shape, state.relation) != (migration.shape, relation.name):
             state.shape, state.relation, copy.is_dirty = migration.shape, relation.name, True
             copy.generation += 1
+            copy.recent_rows.clear()
         needs_rebuild = migration.needs_rebuild or (state.needs_repair and not self._target.is_readable)
         if is_altered and not needs_rebuild:
             try:
@@ -272,13 +289,13 @@ class Copies:
         if not copy.positions:
             await self._skip_deleted_records(copy)
 
-    async def inspect_next(self, *, checks_log: bool = True) -> None:
-        """Check the copy whose last inspection is the oldest. One that has changed in the target is opened again."""
+    async def inspect_next(self, *, checks_log: bool = True) -> TableCopy | None:
+        """Check and return the copy whose last inspection is the oldest. One that has changed in the target is opened again."""
         if not self._inspections:
             self._inspections.extend(self.by_relation)
         copy = self.by_relation.get(self._inspections.popleft()) if self._inspections else None
         if copy is None or copy.migrated_to is None or copy.relation.readiness is not Readiness.READY:
-            return
+            return None
         await self.commit()
         with self.blaming(copy.relation.name):
             stored = await self._inspect(copy.table.name)
@@ -289,12 +306,13 @@ class Copies:
         if checks_log:
             with self.blaming(copy.relation.name):
                 await self.check_log(copy)
+        return copy
 
     async def commit(self) -> None:
         dirty = [copy for copy in self.by_relation.values() if copy.is_dirty]
         if not dirty:
             return
-        with self._waiting():
+        with self.waiting():
             rejections = await self._target.flush()
             for copy in dirty:
                 copy.on_flushed(rejections.get(copy.table.name, ()))

@@ -1,7 +1,7 @@
 """A verification or a repair. It runs in steps between the rounds of its session, so the sink keeps writing meanwhile.
 
 For each table, it notes the copy's offsets, reads the target, and then reads the topic to its end. The task is the only writer, so a
-key without a record after those offsets must have been the same in both.
+key without a record after those offsets must have been the same in both. A repair that has found differences compares those tables again.
 """
 
 from __future__ import annotations
@@ -52,6 +52,7 @@ class _TableJob:
         self.comparison = Comparison(copy.table, target.stored_form(copy.table))
         self.result = TableComparison(copy.relation.name, copy.relation.topic)
         self.failures = WithheldKeys()
+        self.unexplained_count = 0
         self._topics, self._generation = topics, copy.generation
         self._starts = {partition: copy.offset(partition) for partition in topics.partitions(copy.relation.topic)}
         self._offsets: dict[TopicPartition, int] = {}
@@ -114,6 +115,10 @@ class Job:
         self._memory, self._check_cancelled = memory, check_cancelled
         self._results: dict[str, TableComparison] = {}
         self._sent_again: set[str] = set()
+        # By relation, the rows that differed at its last comparison, apart from the withheld ones.
+        self.remaining: dict[str, int] = {}
+        # While a repair reads back what it has written, the results of its first pass.
+        self._repaired: dict[str, TableComparison] = {}
         self._steps = self._run()
 
     async def step(self) -> bool:
@@ -149,17 +154,41 @@ class Job:
             async with aclosing(self._send_again(names)) as waits:
                 async for _ in waits:
                     yield False
-        while pending := [name for name in names if name not in self._results]:
+        while pending := [name for name in names if name not in self._results] or self._start_reading_back():
             try:
                 async with aclosing(self._run_tables(pending)) as steps:
                     async for is_busy in steps:
                         yield is_busy
             except _Outdated:
                 yield False
-        results = [self._results[name] for name in names]
+        results = [self._final_result(name) for name in names]
         with_keys = [result.relation for result in results if result.keys][:_TABLES_WITH_KEYS_MAX]
         tables = tuple(result if result.relation in with_keys else replace(result, keys=()) for result in results)
         self.status = replace(self.status, state=JobState.DONE, activity="", tables=tables)
+
+    @property
+    def _writes(self) -> bool:
+        return self.status.kind == JobKind.REPAIR and not self._repaired
+
+    def _start_reading_back(self) -> list[str]:
+        """Return the tables that a repair has written. A target can accept a row and store another value."""
+        written = [name for name, result in self._results.items() if result.missing or result.extra or result.different]
+        if not self._writes:
+            return []
+        for name in written:
+            self._repaired[name] = self._results.pop(name)
+            del self.remaining[name]
+        return written
+
+    def _final_result(self, name: str) -> TableComparison:
+        result = self._results[name]
+        if name not in self._repaired:
+            return result
+        problem = result.problem
+        if count := self.remaining.get(name):
+            rows = "1 row still differs" if count == 1 else f"{count:,} rows still differ"
+            problem = f"{rows} after the repair. Check the types of the target's columns, its triggers and its other writers"
+        return replace(self._repaired[name], problem=problem)
 
     async def _send_again(self, names: Sequence[str]) -> AsyncGenerator[None]:
         """The session empties such a copy, and writes all rows. It restarts this job then."""
@@ -199,7 +228,7 @@ class Job:
             self._results[name] = TableComparison(name, relation.topic if relation else "", problem=problem)
             return
         await self._copies.commit()
-        table, is_repair = _TableJob(self._copies.by_relation[name], self._target, self._topics), self.status.kind == JobKind.REPAIR
+        table, is_repair = _TableJob(self._copies.by_relation[name], self._target, self._topics), self._writes
         try:
             async with aclosing(self._compare(table)) as steps:
                 async for _ in steps:
@@ -249,7 +278,7 @@ class Job:
         return _DELETED_START
 
     async def _compare(self, table: _TableJob) -> AsyncGenerator[None]:
-        name = table.result.relation
+        name, withheld_count = table.result.relation, table.copy.withheld.count
         async with aclosing(self._target.scan(table.copy.table)) as batches:
             async for rows in batches:
                 table.comparison.add_stored(rows)
@@ -268,6 +297,10 @@ class Job:
             table.comparison.interrupt()
             await asyncio.gather(finding, return_exceptions=True)
         table.result = finding.result()
+        if not self._writes:
+            # A retry can have written a withheld row after the scan has passed it.
+            retried_count = max(withheld_count - table.copy.withheld.count, 0)
+            table.unexplained_count = max(table.comparison.count_unexplained(table.copy.withholds) - retried_count, 0)
 
     async def _fix_some(self, table: _TableJob) -> bool:
         await table.catch_up()
@@ -280,12 +313,13 @@ class Job:
         return True
 
     async def _finish(self, tables: Sequence[_TableJob]) -> None:
-        for table in tables if self.status.kind == JobKind.REPAIR else ():
+        for table in tables if self._writes else ():
             for page in table.failures.pages(BATCH_RECORDS):
                 table.copy.withheld.update((), page)
             table.copy.state.needs_repair = False
             table.copy.is_dirty = True
         await self._copies.commit()
         for table in tables:
+            self.remaining[table.result.relation] = table.unexplained_count
             problem = table.copy.problem or table.failures.problem or table.copy.relation.problem
             self._results[table.result.relation] = replace(table.result, problem=problem[:_PROBLEM_CHARACTERS_MAX])

@@ -21,6 +21,7 @@ from odradek.client.history.completeness import TableTopic
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.history.source_topics import Listing, SourceTopics, has_gaps
 from odradek.client.runtime.loop_time import monotonic_ms
+from odradek.connect.copying.background_checks import BackgroundChecks
 from odradek.connect.copying.copies import Copies, NewSession, SinkMemory
 from odradek.connect.copying.cuts import Cuts
 from odradek.connect.copying.job import Job
@@ -77,6 +78,7 @@ class Session:
         self._topics = SourceTopics(admin)
         self.relations = open_relations(settings, self._topics, task.registry)
         self.copies = Copies(settings, target, self._topics, entries, memory)
+        self._checks = BackgroundChecks(self.relations, self.copies, target, self._topics, entries, memory)
         # Whether a round has seen all relations, and whether the last one had new records.
         self.is_started = self.has_news = False
         # Whether it has committed records, or has found none to apply. Only that ends the failure of an earlier session.
@@ -94,6 +96,7 @@ class Session:
     async def close(self) -> None:
         for copy in self.copies.by_relation.values():
             copy.close()
+        await self._checks.close()
         if self._job is not None:
             await self._job.close()
 
@@ -108,7 +111,8 @@ class Session:
         self.copies.update(self.relations.by_name)
         if self._unfinished is None:
             # Another failure would end the session, and with it the job.
-            await self.copies.open_new(self.relations.by_name, self.relations.identity, retries_blocked=self._job is None)
+            has_job = self._job is not None or self._checks.is_running
+            await self.copies.open_new(self.relations.by_name, self.relations.identity, retries_blocked=not has_job)
             await self._inspect()
         self.is_started = True
         members, loaded = self._divide()
@@ -128,7 +132,7 @@ class Session:
         """None unless further rounds have nothing to do or to report until this input changes."""
         if self._unfinished or self._job or self._task.request or self._holder or self._memory.blocks or self.problem:
             return None
-        if self.complete_ms() is None or (origin := self.relations.origin) is None:
+        if self.complete_ms() is None or (origin := self.relations.origin) is None or self._checks.needs_round:
             return None
         for copy in self._live_copies():
             state, relation = copy.state, copy.relation
@@ -150,8 +154,13 @@ class Session:
             # A round starts from the source's last report, which would be as old as the rest.
             await self.relations.refresh(self._entries.owned, has_news=True)
         else:
-            await self.copies.inspect_next(checks_log=checks_log)
-            self._inspected_s = time.monotonic()
+            await self._inspect_next(checks_log=checks_log)
+
+    async def _inspect_next(self, *, checks_log: bool) -> None:
+        copy = await self.copies.inspect_next(checks_log=checks_log)
+        if copy is not None and self._job is None:
+            await self._checks.check_quickly(copy)
+        self._inspected_s = time.monotonic()
 
     def _live_copies(self) -> list[TableCopy]:
         return [copy for copy in self.copies.by_relation.values() if copy.relation.readiness is not Readiness.DROPPED]
@@ -193,8 +202,7 @@ class Session:
 
     async def _inspect(self) -> None:
         if time.monotonic() - self._inspected_s >= self.inspection_interval_s and not self._is_buffering():
-            await self.copies.inspect_next()
-            self._inspected_s = time.monotonic()
+            await self._inspect_next(checks_log=True)
 
     def _is_buffering(self) -> bool:
         return time.monotonic() - self._committed_s < self._target.commit_interval_s and self._is_dirty()
@@ -289,10 +297,14 @@ class Session:
             if self.copies.needs_migration(copy):
                 if self._job is not None:
                     await self._job.restart()
+                await self._checks.interrupt()
+                is_opening = copy.migrated_to is None
                 if not self._target.is_transactional:
                     await self._commit()
                 with self.copies.blaming(copy.relation.name):
                     await self.copies.migrate(copy)
+                if is_opening:
+                    await self._checks.recall_recent_rows(copy)
             if any(end < copy.offset(partition) for partition, end in self._ends(copy).items()):
                 with self.copies.blaming(copy.relation.name):
                     await self.copies.check_log(copy)
@@ -336,7 +348,7 @@ class Session:
         copy.state.needs_repair = behind_ms > self._retentions[topic][0].retention.tombstone_ms
 
     async def _run_job(self) -> bool:
-        """A user's request replaces any job. Without one, the copies that may have extra rows are repaired."""
+        """A user's request replaces any job. Without one, the copies that may have extra rows are repaired, or else one is checked."""
         request = self._task.request
         wanted_id = "" if request is None else request[0].id
         if self._job is not None and self._job.status.id != wanted_id:
@@ -346,14 +358,16 @@ class Session:
             self._job = self._new_job(request or self._automatic_repair())
         job, deadline_s, is_busy = self._job, time.monotonic() + SLICE_S, True
         if job is None:
-            return False
+            return await self._checks.step()
+        await self._checks.interrupt()
         while is_busy and time.monotonic() < deadline_s:
             is_busy = await job.step()
             await asyncio.sleep(0)
-        if job.status.id:
-            self._task.on_job(job.status)
         if job.status.state != JobState.RUNNING:
             self._job = None
+            await self._checks.on_job_end(job)
+        if job.status.id:
+            self._task.on_job(job.status)
         return is_busy
 
     def _automatic_repair(self) -> tuple[JobStatus, Sequence[str]] | None:
@@ -406,7 +420,10 @@ class Session:
         else:
             phase = CopyPhase.WAITING if self._holder and copy.phase is CopyPhase.STREAMING else copy.phase
             problem = copy.problem if copy.state.is_complete and copy.problem else problem
-        return TableCopyStatus(name, relation.topic, location, phase, problem, copy.lag if copy and phase is CopyPhase.COPYING else 0)
+            if (finding := self._checks.problem(name)) and phase in (CopyPhase.STREAMING, CopyPhase.DIFFERS):
+                phase, problem = CopyPhase.DIFFERS, ". ".join(filter(None, (finding, problem)))
+        lag = copy.lag if copy and phase is CopyPhase.COPYING else 0
+        return TableCopyStatus(name, relation.topic, location, phase, problem, lag, self._checks.checked_ms(name))
 
     def complete_ms(self) -> int | None:
         """None unless every copy has reached a commit in this session."""

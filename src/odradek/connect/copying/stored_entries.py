@@ -26,6 +26,26 @@ _TABLE: Final = "copy-table"
 _JOB: Final = "copy-job"
 _OWNED: Final = "copy-owned"
 _STATE: Final = "copy-state"
+_CHECK: Final = "copy-check"
+_REPAIRS: Final = "copy-repairs"
+
+
+class StoredCheck(msgspec.Struct, frozen=True, omit_defaults=True):
+    """What the checks of one copy have found. The times are those of its last whole check."""
+
+    checked_ms: int | None = None
+    duration_ms: int = 0
+    column_problem: str = ""
+    read_problem: str = ""
+    difference: str = ""
+    has_survived_repair: bool = False
+    # Whether the next whole check or repair must not wait for its interval.
+    is_due: bool = False
+
+    @property
+    def obstacle(self) -> str:
+        """What the target's owner has to correct before a repair can help."""
+        return self.column_problem or self.read_problem
 
 
 async def _never_stored(_: object) -> None:
@@ -46,7 +66,9 @@ class StoredEntries:
         own = [(partition, offset) for partition, offset in offsets if offset.get("id") == copy_id]
         self._summaries = _decoded(own, _SUMMARY, CopyStatus)
         self._jobs = _decoded(own, _JOB, JobStatus)
-        # These two are by relation.
+        self._repairs = _decoded(own, _REPAIRS, bool)
+        # These three are by relation.
+        self.checks = _decoded(own, _CHECK, StoredCheck)
         self.tables = _decoded(own, _TABLE, TableCopyStatus)
         self.owned = _decoded(own, _OWNED, OwnedCopy)
         # By location, for a target that cannot store them.
@@ -61,6 +83,19 @@ class StoredEntries:
     def job(self) -> JobStatus | None:
         return self._jobs.get("")
 
+    @property
+    def repairs(self) -> bool:
+        """Whether the sink repairs the differences that its checks find."""
+        return self._repairs.get("", False)
+
+    async def enable_repairs_if_new(self) -> None:
+        """A sink that 0.6.0 has run only reports them, because its user may rely on rows that another program has written."""
+        if not self.owned:
+            await self._change(_REPAIRS, self._repairs, {"": True})
+
+    async def store_check(self, relation: str, check: StoredCheck | None) -> None:
+        await self._change(_CHECK, self.checks, {relation: check})
+
     async def store_status(self, summary: CopyStatus, tables: Mapping[str, TableCopyStatus] | None) -> None:
         if tables is not None:
             await self._change(_TABLE, self.tables, {**dict.fromkeys(self.tables), **tables})
@@ -74,6 +109,7 @@ class StoredEntries:
         identities = {copy.identity for name, copy in owned.items() if copy.identity and name not in self.owned}
         renamed = [name for name, copy in self.owned.items() if copy.identity in identities and name not in present]
         await self._change(_OWNED, self.owned, {**owned, **dict.fromkeys(name for name in renamed if name not in owned)})
+        await self._change(_CHECK, self.checks, dict.fromkeys(name for name in renamed if name not in owned))
 
     async def store_states(self, states: Mapping[str, str]) -> None:
         await self._change(_STATE, self.states, states)

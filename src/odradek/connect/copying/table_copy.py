@@ -18,6 +18,7 @@ from odradek.client.runtime.loop_time import monotonic_ms
 from odradek.connect.copying.comparison import canonical, with_parsed_json
 from odradek.connect.copying.decoding import Change, Decoder, batch_of, hashable_key
 from odradek.connect.copying.reading import BATCH_RECORDS, Fetched
+from odradek.connect.copying.recent_rows import RecentRows
 from odradek.connect.copying.relations import Readiness, Relation
 from odradek.connect.copying.shapes import Shape
 from odradek.connect.copying.spellings import Spellings, can_have_spellings, has_padded_key
@@ -52,6 +53,9 @@ class TableCopy:
         # The target has every commit up to this time.
         self.complete_ms: int | None = None
         self.lag = 0
+        self.recent_rows = RecentRows()
+        # Whether it was opened or written since its last quick check.
+        self.is_written = True
         self._target = target
         self._reached_ms: int | None = None
         # A copy of a busy topic never reaches the current end offsets, but it passes earlier ones.
@@ -108,6 +112,7 @@ class TableCopy:
         self.positions, self._goal, self._reached_ms = {}, None, None
         self.state.topic, self.state.is_complete, self.state.has_lost_records = self.relation.topic, False, False
         self.withheld.clear()
+        self.recent_rows.clear()
         self.withheld.read_offsets.clear()
         self._close_spellings()
         self._spellings = Spellings() if self.state.has_key_spellings else None
@@ -157,6 +162,8 @@ class TableCopy:
         if self._target.is_transactional:
             self._uncommitted.add(changes)
         rejections = await self._target.write(batch)
+        self.recent_rows.add(changes)
+        self.is_written = True
         self.state.has_rows = len(batch.upserts) > len(rejections) or (self.state.has_rows and not batch.deletes)
         self.is_dirty = True
         if not rejections:
@@ -168,6 +175,10 @@ class TableCopy:
     def _extra_row_key(self, key: Key) -> bytes:
         comparable = with_parsed_json([column.type for column in self.table.key_columns])
         return EXTRA_ROW_PREFIX + ascii(canonical(comparable(key))).encode()
+
+    def withholds(self, change: Change) -> bool:
+        record_key, key, _ = change
+        return bool(self.withheld.count) and (record_key or self._extra_row_key(key)) in self.withheld
 
     def on_flushed(self, rejections: Sequence[LateRejection]) -> None:
         for rejected in self._uncommitted.find(rejections):

@@ -91,6 +91,9 @@ class WithheldKeys:
         if self._database is not None:
             self._database.execute("UPDATE withheld SET change = NULL, is_retried = 0")
 
+    def __contains__(self, key: object) -> bool:
+        return self._database is not None and bool(self._database.execute("SELECT 1 FROM withheld WHERE key = ?", (key,)).fetchall())
+
     def pages(self, size: int) -> Iterator[list[tuple[bytes, str]]]:
         if self._database is not None:
             cursor = self._database.execute("SELECT key, problem FROM withheld")

@@ -56,6 +56,8 @@ class RowTarget(ABC):
     is_transactional: ClassVar[bool] = False
     # False for a target that has neither states nor rows to read back. Connect then stores the states, and `inspect` is not called.
     is_readable: ClassVar[bool] = True
+    # Whether it implements `find`. Otherwise, only a whole comparison reveals a restore that has kept the state.
+    finds_rows: ClassVar[bool] = False
     # Whether `alter` gives the existing rows the `defaults` of added columns. Otherwise, the sink writes all rows again.
     fills_added_columns: ClassVar[bool] = False
     # The minimum time between two commits. The sink continues to write meanwhile, unless the target is transactional.
@@ -89,6 +91,10 @@ class RowTarget(ABC):
     async def other_columns(self, table: Table) -> list[str]:
         """The columns of an existing table that its relation lacks, if a takeover would keep their values."""
         return []
+
+    async def column_problem(self, table: Table) -> str:
+        """Which column of a copy would now change the values that the sink writes, with the remedy. The sink checks that regularly."""
+        return ""
 
     @abstractmethod
     async def create(self, table: Table, state: str) -> None:
@@ -128,6 +134,10 @@ class RowTarget(ABC):
         """
         raise ConnectError("the target cannot be read")
         yield
+
+    async def find(self, table: Table, keys: Sequence[Key]) -> Sequence[tuple[Key, Any]]:
+        """What `scan` would yield for a few dozen keys, without reading the other rows. All writes are committed."""
+        raise ConnectError("the target cannot find rows by key")
 
     def stored_form(self, table: Table) -> Callable[[Row], Any] | None:
         """From a row to what `scan` yields for it. With None, `scan` yields rows.

@@ -108,7 +108,7 @@ def test_each_kind_of_relation_gets_its_connector(shop):
     assert (of_source["connection.url"], of_source["connection.password"]) == ("jdbc:postgresql://replica.example:5432/copy", "pw")
     described = [(column.name, column.field, column.type, column.is_key) for column in shop.description(topic).columns]
     assert described == [("inCents", "inCents", "DECIMAL(38, 0)", False), ("note", "NOTE", "STRING", True)]
-    assert list(shop.sinks()["A"].values()) == ["A", topic, SHOWN, "RUNNING", "1.2", None]
+    assert list(shop.sinks()["A"].values()) == ["A", topic, SHOWN, "RUNNING", "1.2", None, None]
 
     assert shop.error("DROP MATERIALIZED VIEW #_totals").startswith("Cannot drop #_TOTALS, because these sinks depend on it: A.")
     assert "#_TOTALS, the sink A, the sink B, the sink C." in shop.error("DROP SOURCE #")

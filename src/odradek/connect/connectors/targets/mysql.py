@@ -16,11 +16,18 @@ from contextlib import suppress
 from itertools import compress
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
 
-from odradek.changes.rows import Column, Row, RowBatch, RowType, Table, TableChange, TableName
+from odradek.changes.rows import Column, Key, Row, RowBatch, RowType, Table, TableChange, TableName
 from odradek.connect.connectors.jdbc.mysql_writer import NULL, MySqlWriter, quoted
 from odradek.connect.connectors.jdbc.settings import JdbcSinkSettings
 from odradek.connect.connectors.targets.mysql_types import column_type, literal_format, output_parser, selected, stores_exactly
-from odradek.connect.connectors.targets.sql_target import LOCK_TIMEOUT_S, SqlTarget, has_nullable_key, kept_columns, plan_rebuild
+from odradek.connect.connectors.targets.sql_target import (
+    LOCK_TIMEOUT_S,
+    SqlTarget,
+    has_nullable_key,
+    kept_columns,
+    key_condition,
+    plan_rebuild,
+)
 from odradek.connect.copying.decoding import hashable_key, tuple_getter
 from odradek.connect.core.copy_settings import STATE_TABLE
 from odradek.connect.data.database_table import Table as ListedTable
@@ -436,6 +443,10 @@ class MySqlTarget(SqlTarget):
         cursor.execute(_SESSION)
         cursor.execute(f"SELECT {', '.join(map(selected, table.columns))} FROM {quoted(_table_name(table.name))}")
         yield from iter(cursor.fetchone, None)
+
+    def _find(self, table: Table, keys: Sequence[Key]) -> Sequence[Sequence[Any]]:
+        condition = key_condition(table, keys, quoted, lambda row_type, value: literal_format(row_type)(value))
+        return self._run(f"SELECT {', '.join(map(selected, table.columns))} FROM {quoted(_table_name(table.name))} WHERE {condition}")
 
 
 def _table_name(name: TableName) -> str:

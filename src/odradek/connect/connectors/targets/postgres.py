@@ -14,14 +14,14 @@ from hashlib import blake2b
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
 
-from odradek.changes.rows import Column, Row, RowBatch, RowType, Table, TableChange, TableName
+from odradek.changes.rows import Column, Key, Row, RowBatch, RowType, Table, TableChange, TableName
 from odradek.connect.connectors.batching import rejected_items
 from odradek.connect.connectors.jdbc.settings import JdbcSinkSettings
 from odradek.connect.connectors.targets.postgres_apply import StagedTransaction, state_of
 from odradek.connect.connectors.targets.postgres_enums import enum_columns, label_statements
 from odradek.connect.connectors.targets.postgres_merge import Stage
 from odradek.connect.connectors.targets.postgres_types import column_type, copy_lines, input_format, output_parser, stores_exactly
-from odradek.connect.connectors.targets.sql_target import LOCK_TIMEOUT_S, SqlTarget, has_nullable_key, plan_rebuild
+from odradek.connect.connectors.targets.sql_target import LOCK_TIMEOUT_S, SqlTarget, has_nullable_key, key_condition, plan_rebuild
 from odradek.connect.copying.decoding import tuple_getter
 from odradek.connect.core.copy_settings import STATE_TABLE
 from odradek.connect.databases.postgres.text_format import identifier, quoted
@@ -392,6 +392,20 @@ class PostgresTarget(SqlTarget):
         cursor.execute("SET LOCAL statement_timeout = 0")
         with cursor.copy(f"COPY (SELECT {columns} FROM {self._quoted(table.name)}) TO STDOUT") as stream:
             yield from stream.rows()
+
+    def _find(self, table: Table, keys: Sequence[Key]) -> Sequence[Sequence[Any]]:
+        columns = ", ".join(quoted(column.name) for column in table.columns)
+        query = f"SELECT {columns} FROM {self._quoted(table.name)} WHERE {key_condition(table, keys, quoted, _literal)}"
+        with self._cursor() as cursor, cursor.copy(f"COPY ({query}) TO STDOUT") as stream:
+            return list(stream.rows())
+
+
+def _literal(row_type: RowType, value: Any) -> str:
+    """Each transaction sets standard_conforming_strings."""
+    text: str = (input_format(row_type) or str)(value)
+    if "\0" in text:
+        raise ValueError("PostgreSQL's text has no NUL")
+    return "'" + text.replace("'", "''") + "'"
 
 
 def _check_names(names: Iterable[str]) -> None:

@@ -51,6 +51,8 @@ class _Copy:
 
 @final
 class RedisTarget(RowTarget):
+    finds_rows = True
+
     def __init__(self, settings: RedisServerSettings) -> None:
         self._settings = settings
         self._id = uuid4().hex.encode()
@@ -172,18 +174,24 @@ class RedisTarget(RowTarget):
                 await self._apply(copy, state=state.encode())
 
     async def scan(self, table: Table) -> AsyncGenerator[Sequence[tuple[Key, Any]]]:
+        async for names in self._key_pages(f"{self.location(table.name)}:"):
+            yield await self._read_hashes(table, names)
+
+    async def find(self, table: Table, keys: Sequence[Key]) -> Sequence[tuple[Key, Any]]:
+        return await self._read_hashes(table, [raw(f"{self.location(table.name)}:{text}") for text in KeyText(table).texts(keys)])
+
+    async def _read_hashes(self, table: Table, names: Sequence[bytes]) -> list[tuple[Key, Any]]:
         prefix, keys = f"{self.location(table.name)}:", KeyText(table)
-        async for names in self._key_pages(prefix):
-            async with self._writer.batch(is_atomic=False) as reads:
-                replies = await reads.send(("HGETALL", name) for name in names)
-            found = []
-            for name, reply in zip(names, replies, strict=True):
-                if isinstance(reply, Exception) and "WRONGTYPE" not in str(reply):
-                    raise failure_of(reply)
-                key = keys.key(name.decode(errors="surrogateescape").removeprefix(prefix))
-                if reply:
-                    found.append((key, None if isinstance(reply, Exception) or isinstance(key[0], StrayKey) else reply))
-            yield found
+        async with self._writer.batch(is_atomic=False) as reads:
+            replies = await reads.send(("HGETALL", name) for name in names)
+        found = []
+        for name, reply in zip(names, replies, strict=True):
+            if isinstance(reply, Exception) and "WRONGTYPE" not in str(reply):
+                raise failure_of(reply)
+            key = keys.key(name.decode(errors="surrogateescape").removeprefix(prefix))
+            if reply:
+                found.append((key, None if isinstance(reply, Exception) or isinstance(key[0], StrayKey) else reply))
+        return found
 
     def stored_form(self, table: Table) -> Callable[[Row], Any]:
         def form(row: Row) -> dict[bytes, bytes]:

@@ -78,6 +78,8 @@ class _Copy:
 
 @final
 class SearchTarget(RowTarget):
+    finds_rows = True
+
     def __init__(self, settings: ElasticsearchSettings) -> None:
         self._settings = settings
         self._copies: dict[str, _Copy] = {}
@@ -233,6 +235,14 @@ class SearchTarget(RowTarget):
         finally:
             with suppress(ConnectError, RetriableError):
                 await self._request("DELETE", "/_search/scroll", {"scroll_id": page.get("_scroll_id")})
+
+    async def find(self, table: Table, keys: Sequence[Key]) -> Sequence[tuple[Key, Any]]:
+        """A get by id needs no refresh."""
+        documents, index = IndexDocuments(table), self.location(table.name)
+        results = (await self._request("POST", f"{_path(index)}/_mget", {"ids": documents.ids(keys)}))["docs"]
+        if any("error" in result for result in results):
+            raise RetriableError(f"a shard of the index {index} cannot be read now")
+        return documents.found([result for result in results if result["found"]])
 
     def stored_form(self, table: Table) -> Callable[[Row], Any]:
         return IndexDocuments(table).stored_form

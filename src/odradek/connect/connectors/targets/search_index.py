@@ -105,6 +105,9 @@ class IndexDocuments:
         lines = [index_action % parts for parts in zip(quoted_ids, map(encode_json, documents), strict=False)]
         return keys, lines + [delete_action % quoted_id for quoted_id in quoted_ids[len(documents) :]]
 
+    def ids(self, keys: Sequence[Key]) -> list[str]:
+        return list(map(_document_id, self._keys.texts(keys)))
+
     def stored_form(self, row: Row) -> dict[str, Any]:
         return self._without_nulls(decode_json(encode_json(documents_of(self._fields, [row])[0])))
 

@@ -63,6 +63,19 @@ def kept_columns(change: TableChange) -> list[tuple[Column, Column]]:
     return [(old, new_columns[change.renamed.get(old.name, old.name)]) for old in change.old.columns if old not in change.dropped]
 
 
+def key_condition(table: Table, keys: Sequence[Key], quoted: Callable[[str], str], literal: Callable[[RowType, Any], str]) -> str:
+    """Selects the rows with these keys. `literal` raises ValueError for a value that no row can have."""
+    alternatives = []
+    for key in keys:
+        with suppress(ValueError):
+            tests = [
+                f"{quoted(column.name)} IS NULL" if value is None else f"{quoted(column.name)} = {literal(column.type, value)}"
+                for column, value in zip(table.key_columns, key, strict=True)
+            ]
+            alternatives.append(f"({' AND '.join(tests)})")
+    return " OR ".join(alternatives) or "FALSE"
+
+
 def has_nullable_key(table: Table) -> bool:
     """A primary key cannot have the NULLs that such a key may get."""
     return any(column.is_nullable for column in table.key_columns)
@@ -87,6 +100,7 @@ def plan_rebuild(change: TableChange, column_type: Callable[[Column, Table], str
 class SqlTarget(RowTarget):
     is_transactional = True
     fills_added_columns = True
+    finds_rows = True
     commit_interval_s = 0.0
 
     def __init__(self, settings: JdbcSinkSettings) -> None:
@@ -112,6 +126,10 @@ class SqlTarget(RowTarget):
 
     @abstractmethod
     def _other_columns(self, table: Table) -> list[str]: ...
+
+    @abstractmethod
+    def _missing_parts(self, table: Table) -> list[str]:
+        """Raises ConnectError if one of the existing table's columns would change values."""
 
     @abstractmethod
     def _create(self, table: Table, state: str) -> None: ...
@@ -140,6 +158,10 @@ class SqlTarget(RowTarget):
     @abstractmethod
     def _scan(self, connection: Connection, table: Table) -> Generator[Sequence[Any]]:
         """Yield each row as the database prints it."""
+
+    @abstractmethod
+    def _find(self, table: Table, keys: Sequence[Key]) -> Sequence[Sequence[Any]]:
+        """The rows with these keys, as `_scan` yields them."""
 
     @abstractmethod
     def _parser(self, row_type: RowType) -> Convert | None: ...
@@ -277,6 +299,16 @@ class SqlTarget(RowTarget):
     async def other_columns(self, table: Table) -> list[str]:
         return await self.call(partial(self._other_columns, table), f"{self.location(table.name)} cannot be read")
 
+    async def column_problem(self, table: Table) -> str:
+        def read() -> str:
+            try:
+                self._missing_parts(table)
+            except ConnectError as error:
+                return f"{self.location(table.name)} was altered in the target, and {error}"
+            return ""
+
+        return await self.call(partial(self._read_briefly, read), f"{self.location(table.name)} cannot be read")
+
     async def create(self, table: Table, state: str) -> None:
         await self.call(partial(self._create, table, state), f"{self.location(table.name)} cannot be created")
 
@@ -314,13 +346,23 @@ class SqlTarget(RowTarget):
     def _fenced(self, name: TableName) -> RetriableError:
         return RetriableError(f"another task has written {self.location(name)}")
 
+    async def find(self, table: Table, keys: Sequence[Key]) -> Sequence[tuple[Key, Any]]:
+        read = partial(self._find, table, keys)
+        found = await self.call(partial(self._read_briefly, read), f"{self.location(table.name)} cannot be read")
+        parsers, key_of = self._parsers(table), tuple_getter(table.key_positions)
+        rows = [_parsed(texts, parsers) for texts in found]
+        return [(key_of(row), row) for row in rows]
+
+    def _parsers(self, table: Table) -> list[tuple[int, Convert]]:
+        return [(position, parse) for position, column in enumerate(table.columns) if (parse := self._parser(column.type))]
+
     async def scan(self, table: Table) -> AsyncGenerator[Sequence[tuple[Key, Any]]]:
         """It has its own connection, so that the sink can commit meanwhile."""
         assert self._database is not None, "the target is open"
         subject = f"{self.location(table.name)} cannot be read"
         connection = await self.call(self._database.engine.connect)
         rows = self._scan(connection, table)
-        parsers = [(position, parse) for position, column in enumerate(table.columns) if (parse := self._parser(column.type))]
+        parsers = self._parsers(table)
         key_of = tuple_getter(table.key_positions)
 
         def next_rows() -> list[tuple[Key, Any]]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from datetime import UTC, datetime
 from http import HTTPStatus
 from typing import Final, NamedTuple, final
 
@@ -33,6 +34,10 @@ class _Condition(NamedTuple):
 def _state_name(phase: str) -> str:
     """A source that follows its database is RUNNING too."""
     return "RUNNING" if phase == CopyPhase.STREAMING else phase.upper()
+
+
+def _time_text(time_ms: int | None) -> str | None:
+    return None if time_ms is None else f"{datetime.fromtimestamp(time_ms / 1_000, UTC):%Y-%m-%dT%H:%M:%SZ}"
 
 
 @final
@@ -70,10 +75,11 @@ class SinkStatus:
             "tableCount": None if copy is None else len(copy.tables),
             "lag": None if copy is None else sum(table.lag for table in copy.tables),
             "problem": condition.problem,
+            "lastCheck": None if copy is None else _time_text(copy.checked_ms),
         }
 
     def _table(self, table: TableCopyStatus) -> Entity:
-        names = {"relation": table.relation, "topic": table.topic, "target": table.target}
+        names = {"relation": table.relation, "topic": table.topic, "target": table.target, "lastCheck": _time_text(table.checked_ms)}
         return names | {"state": _state_name(table.phase), "lag": table.lag, "problem": self._shown(table.problem)}
 
     def _shown(self, problem: str | None) -> str | None:

@@ -1,0 +1,50 @@
+"""The sample of recent rows, and the budget of whole checks. test_real_copies.py restores and alters real targets."""
+
+import random
+
+import pytest
+
+from odradek.connect.copying.background_checks import whole_interval_s
+from odradek.connect.copying.recent_rows import PART_KEYS_MAX, RecentRows
+from odradek.connect.copying.withheld import EXTRA_ROW_PREFIX
+from tests.sampling import random_seed
+
+
+def change(key, value):
+    return str(key).encode(), (key,), None if value is None else (key, value)
+
+
+def test_sample_is_small_and_has_the_last_change_of_each_of_its_keys():
+    seed = random_seed()
+    rng, recent, last = random.Random(seed), RecentRows(), {}
+    for _ in range(2_000):
+        changes = [change(rng.randrange(60), rng.choice([None, rng.random()])) for _ in range(rng.randint(1, 20))]
+        recent.add(changes)
+        last |= {written[0]: written for written in changes}
+        if rng.random() < 0.02:
+            recent.on_checked()
+        assert changes[-1] in recent.changes, f"seed {seed}"
+        assert all(last[sampled[0]] == sampled for sampled in recent.changes), f"seed {seed}"
+        assert len(recent.changes) <= 3 * PART_KEYS_MAX, f"seed {seed}"
+
+
+@pytest.mark.parametrize("lost", [range(995, 1_001), range(1_300, 1_500), range(1_999, 2_000)])
+def test_sample_of_a_busy_sink_has_a_write_that_a_restore_has_undone(lost):
+    recent = RecentRows()
+    for number in range(2_000):
+        if number == 1_000:
+            recent.on_checked()
+        recent.add([change(number, 1)])
+    assert any(key in lost for _, (key,), _ in recent.changes)
+
+
+def test_sample_omits_the_extra_row_that_a_repair_has_deleted():
+    recent = RecentRows()
+    recent.add([(EXTRA_ROW_PREFIX + b"7", (7,), None)])
+    recent.add([change(7, 1)])
+    assert recent.changes == [change(7, 1)]
+
+
+def test_whole_checks_take_a_hundredth_of_the_time_within_their_limits():
+    assert [whole_interval_s(duration_s, finds_rows=True) for duration_s in (0.1, 60, 3_600)] == [600, 6_000, 86_400]
+    assert whole_interval_s(0.1, finds_rows=False) == 40
