@@ -37,6 +37,8 @@ CASES = [
         [(2, "", ""), (2, "x", ""), (0, TOKEN, ""), (0, "", "T4"), (None, "", "T5")],
     ),
     (f"{IDS} WHERE CASE WHEN $1::text = '' THEN 1 = 1 ELSE phase = $1::phase END ORDER BY id", [("",), ("done",)]),
+    (f"{IDS} WHERE id = ANY(CASE WHEN cardinality($1::int[]) > 0 THEN $1 ELSE '{{2}}' END) ORDER BY id", [([],), ([3, 1],), (None,)]),
+    ("SELECT CASE WHEN $1::int > 0 THEN $1 END + 1", [(2,), (0,)]),
     ("SELECT CASE $1::text WHEN '' THEN 0 ELSE $1::int END", [("",), ("7",)]),
     ("SELECT CASE WHEN $1 != '' THEN $1::phase ELSE phase END AS shown FROM tickets ORDER BY 1", [("",), ("done",), ("lost",)]),
     (f"{IDS} WHERE phase = ANY($1::phase[]) ORDER BY id", [(["open"],), (["done", "open"],), ([],), (None,), (["lost"],)]),

@@ -55,7 +55,13 @@ from odradek.sql.serving.postgres.enum_casts import has_unknown_cast, with_enum_
 from odradek.sql.serving.postgres.guarded_casts import without_unreachable_casts
 from odradek.sql.serving.postgres.home_source import HomeSource
 from odradek.sql.serving.postgres.messages import PostgresError
-from odradek.sql.serving.postgres.parameter_uses import inference_queries, text_parameters, unnested_parameters, with_typed_unnest
+from odradek.sql.serving.postgres.parameter_uses import (
+    inference_queries,
+    text_parameters,
+    unnested_parameters,
+    with_typed_results,
+    with_typed_unnest,
+)
 from odradek.sql.serving.postgres.parameter_values import (
     BIGINT_OID,
     BOOLEAN_OID,
@@ -345,7 +351,7 @@ class Backend:
             fixed = with_fixed_calls(statement if statement.query.emit else _with_statement_time(statement, piece), self._session_value)
             statement = statement if fixed is statement else replace(fixed, text="")
         if isinstance(statement, statements.QueryStatement | statements.Explain):
-            statement = self._with_enum_casts(with_typed_unnest(statement, oids))
+            statement = self._with_enum_casts(with_typed_results(with_typed_unnest(statement, oids), values))
             # A description needs every cast, to infer the types of the parameters.
             if not any(isinstance(value, Literal) and isinstance(value.value, UntypedParameter) for value in values):
                 statement = without_unreachable_casts(statement, values, self._functions)

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
+from odradek.sql.language.expressions.standard_casts import postgres_type
 from odradek.sql.language.syntax import expressions as ast
 from odradek.sql.language.syntax.expressions import Cast, Expression, FunctionCall, Literal, Node, Parameter
 from odradek.sql.language.syntax.parameters import NodeT, nodes_of, with_nodes_replaced
@@ -20,9 +21,40 @@ from odradek.sql.serving.postgres.result_values import UUID
 
 def text_parameters(tree: Node) -> set[int]:
     """The numbers of the parameters whose first use is a cast to text, or a comparison with a quoted literal."""
+    first_uses = _first_uses(tree)
+    return {use.number for use in _uses_as_text(tree) if use.number in first_uses and first_uses[use.number].position == use.position}
+
+
+def with_typed_results(tree: NodeT, values: Sequence[Expression]) -> NodeT:
+    """Repeat the cast of an untyped parameter's first use where it is a result of CASE, which could otherwise only be text."""
+    untyped = {number for number, value in enumerate(values, 1) if isinstance(value, Literal) and value.type in (STRING, None)}
+    if not untyped or not any(isinstance(node, ast.Case) for node in nodes_of(tree)):
+        return tree
+    first_uses, types = _first_uses(tree), {}
+    for node in nodes_of(tree):
+        match node:
+            case Cast(Parameter(number) as use, target) if number in untyped and first_uses.get(number) is use and target != STRING:
+                types[number] = postgres_type(target)
+
+    def typed(result: Expression) -> Expression:
+        if isinstance(result, Parameter) and result.number in types:
+            return Cast(result, types[result.number], position=result.position)
+        return with_nodes_replaced(result, typed_case)
+
+    def typed_case(node: Node) -> Node | None:
+        if not isinstance(node, ast.Case):
+            return None
+        whens = tuple(
+            replace(when, condition=with_nodes_replaced(when.condition, typed_case), result=typed(when.result)) for when in node.whens
+        )
+        return replace(node, whens=whens, default=node.default and typed(node.default))
+
+    return with_nodes_replaced(tree, typed_case) if types else tree
+
+
+def _first_uses(tree: Node) -> dict[int, Parameter]:
     uses = [node for node in nodes_of(tree) if isinstance(node, Parameter) and node.position is not None]
-    first_uses = {use.number: use.position for use in sorted(uses, key=_place, reverse=True)}
-    return {use.number for use in _uses_as_text(tree) if first_uses.get(use.number) == use.position}
+    return {use.number: use for use in sorted(uses, key=_place, reverse=True)}
 
 
 def _place(node: Node) -> tuple[int, int]:
