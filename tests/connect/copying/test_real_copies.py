@@ -367,6 +367,9 @@ def test_columns_of_the_targets_owner_survive_swaps_and_a_duplicate_is_retried(s
         sink.await_equal(source, target, query)
         sink.await_status("streaming")
         assert target.rows("SELECT id, note FROM items") == [(1, "n1"), (2, "n2")]
+        # The row that already has the value is not withheld.
+        source.run("UPDATE items SET code = 10 WHERE id = 1; UPDATE items SET code = 10 WHERE id = 2")
+        sink.await_status("differs", "1 row is missing or outdated")
 
 
 @pytest.mark.parametrize("kind", KINDS)

@@ -250,10 +250,12 @@ class StagedTransaction:
         return int(self._run(count_marked)[0][0] - marked_before)
 
     def _mark_duplicates(self, stage: Stage, constraint: str) -> int:
-        """Mark the rows that conflict even after all other changes. An existing row has precedence over a new one."""
+        """Mark the rows that conflict even after all other changes. A row that keeps its unique values has precedence."""
         rows, key = stage.rows("staged"), stage.table.key
         pending = rows._replace(condition="staged.problem IS NULL")
-        is_stored = f"EXISTS (SELECT FROM {stage.target} target WHERE {key_matches(rows, key, ())})"
+        unique_columns = [name for name, *_ in self._run(_UNIQUE_COLUMNS, (stage.target,)) if name in rows.values]
+        sameness = [f"target.{quoted(name)}::text IS NOT DISTINCT FROM {rows.values[name]}::text" for name in unique_columns]
+        is_stored = f"EXISTS (SELECT FROM {stage.target} target WHERE {' AND '.join([key_matches(rows, key, ()), *sameness])})"
         written = {name: value for name, value in rows.values.items() if name not in stage.generated}
         upserts = f"problem IS NULL AND NOT is_delete AND (SELECT count(*) FROM removed) >= 0 ORDER BY {is_stored} DESC, batch, line"
         insert = insert_statement(stage.target, NewRows(f"{stage.name} staged", written, upserts), overrides_identity=True)
