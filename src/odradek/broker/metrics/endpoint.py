@@ -159,7 +159,7 @@ class MetricsEndpoint:
             return _Request(HTTPStatus.NOT_FOUND)
         if path == PATH and len(self._exchanges) > SCRAPES_MAX:
             return _Request(HTTPStatus.SERVICE_UNAVAILABLE)
-        if path != PATH:
+        if path in self._probes:
             return _Request(HTTPStatus.OK, path, method == "GET")
         partitions = parse_qs(query).get("partitions", ["true"])
         if partitions not in (["true"], ["false"]):
