@@ -223,6 +223,8 @@ def test_views_follow_their_tables_while_a_default_is_published(platform):
     with database, Admin(platform.bootstrap) as admin:
         sql.execute(f"CREATE SOURCE filled FROM '{url}'")
         sql.execute(f"CREATE MATERIALIZED VIEW filled_pairs AS {query}")
+        # A first snapshot that is still running would publish the new column itself.
+        assert_followed("SELECT")
         assert_followed("ALTER TABLE t ADD gift int DEFAULT 7; ALTER TABLE log ADD gift int DEFAULT 7")
         assert_followed("DELETE FROM log WHERE id = 5; DELETE FROM t WHERE id = 6")
         partitions = [TopicPartition(f"filled.public.{name}", 0) for name in ("t", "log")]
