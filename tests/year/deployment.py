@@ -49,6 +49,8 @@ WAITS = {
     "group.share.heartbeat.interval.ms": 1_000,
     "group.share.min.heartbeat.interval.ms": 1_000,
     "group.share.assignment.interval.ms": 0,
+    "group.share.session.timeout.ms": 20_000,
+    "group.share.min.session.timeout.ms": 20_000,
     "group.share.record.lock.duration.ms": 15_000,
     "leader.imbalance.check.interval.seconds": 10,
     "offsets.topic.num.partitions": 3,
