@@ -8,7 +8,7 @@ import pytest
 from odradek.base.identifiers import ZERO_UUID
 from odradek.cli.main import main
 from odradek.cli.node import copy_check
-from odradek.cli.node.copy_check import LeaderView, has_fetched_between
+from odradek.cli.node.copy_check import LeaderView, has_fetched_between, is_running
 from odradek.cli.node.location import recording_location
 from odradek.cli.problems import ExitCode
 from odradek.client.admin.core.cluster_calls import QuorumDescription, QuorumReplica
@@ -81,3 +81,11 @@ def test_node_runs_if_it_leads_or_has_fetched_after_the_first_description():
     assert not has_fetched_between(first, quorum(now_ms=10_400, last_fetch_ms=None), 1)
     assert has_fetched_between(first, quorum(now_ms=10_400, last_fetch_ms=10_300), 1)
     assert has_fetched_between(first, replace(first, leader_id=1), 1)
+
+
+def test_node_is_not_running_when_the_leader_only_completes_its_last_waiting_fetch():
+    stopped = [quorum(now_ms=10_000, last_fetch_ms=9_900), quorum(now_ms=10_500, last_fetch_ms=10_400)]
+    stopped.append(quorum(now_ms=11_000, last_fetch_ms=10_400))
+    running = [*stopped, quorum(now_ms=11_200, last_fetch_ms=11_100)]
+
+    assert (is_running(stopped, 1), is_running(running, 1)) == (False, True)

@@ -13,6 +13,7 @@ import logging
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import Final
 
 from odradek.base.errors import CorruptRecords, Misuse, SettingError
@@ -44,6 +45,8 @@ log = logging.getLogger("odradek.cli")
 REQUEST_TIMEOUT_S: Final = 3.0
 # Four times the longest pause between the fetches of a running node.
 STOPPED_MS_MIN: Final = 2_000
+# The leader can still complete one waiting fetch of a node that has just stopped.
+RUNNING_FETCHES_MIN: Final = 2
 POLL_INTERVAL_S: Final = 0.2
 _FORK: Final = "to use this directory as a separate cluster, run `odradek cluster fork` on it"
 
@@ -149,16 +152,26 @@ async def _query(address: Address, connector: Connector, cluster_id: str, node_i
 
 
 async def _watch_fetches(connection: Connection, node_ids: Collection[int]) -> LeaderView | None:
-    """Wait until one of the nodes fetches again, or all have been silent for `STOPPED_MS_MIN`."""
-    first = quorum = await _describe_quorum(connection)
-    while first is not None and quorum is not None:
-        running_ids = [node_id for node_id in sorted(node_ids) if has_fetched_between(first, quorum, node_id)]
+    """Wait until one of the nodes proves to be running, or all have been silent for `STOPPED_MS_MIN`."""
+    descriptions: list[QuorumDescription] = []
+    quorum = await _describe_quorum(connection)
+    while quorum is not None:
+        descriptions.append(quorum)
+        running_ids = [node_id for node_id in sorted(node_ids) if is_running(descriptions, node_id)]
         silences_ms = [quorum.silent_ms(node_id) for node_id in node_ids]
         if running_ids or all(silent_ms is None or silent_ms >= STOPPED_MS_MIN for silent_ms in silences_ms):
             return LeaderView(quorum, running_ids)
         await asyncio.sleep(POLL_INTERVAL_S)
         quorum = await _describe_quorum(connection)
     return None
+
+
+def is_running(descriptions: Sequence[QuorumDescription], node_id: int) -> bool:
+    """`descriptions` are successive descriptions of the quorum, and at least one."""
+    if node_id == descriptions[-1].leader_id:
+        return True
+    fetches_count = sum(has_fetched_between(earlier, later, node_id) for earlier, later in pairwise(descriptions))
+    return fetches_count >= RUNNING_FETCHES_MIN
 
 
 def has_fetched_between(earlier: QuorumDescription, later: QuorumDescription, node_id: int) -> bool:
