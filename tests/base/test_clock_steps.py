@@ -77,3 +77,25 @@ def test_timestamp_in_use_outlives_many_others_in_bounded_memory(observer):
         observer.steps.translate(other_ms)
         age_ms = observer.age_after(1, reported_ms)
     assert (age_ms, len(observer.steps._sightings)) == (2 * TIMESTAMPS_MAX - 1, TIMESTAMPS_MAX)
+
+
+def test_reported_age_omits_steps_forward_for_good(observer):
+    seen_ms, unseen_ms = observer.clock.now_ms(), observer.clock.now_ms() - 2_000
+    assert observer.steps.age_ms(seen_ms) == 0
+    observer.step(HOUR_MS)
+    observer.clock.advance(60_000)
+    later_ms = observer.clock.now_ms() - 500
+    assert list(map(observer.steps.age_ms, [seen_ms, unseen_ms, later_ms])) == [60_000, 62_000, 500]
+    for size_ms in (HOUR_MS, -5 * HOUR_MS):
+        observer.step(size_ms)
+        assert list(map(observer.steps.age_ms, [seen_ms, unseen_ms, later_ms])) == [60_000, 62_000, 500]
+
+
+def test_reported_age_includes_a_suspension_of_the_machine():
+    clock, suspensions_ms = ManualClock(), []
+    steps = ClockSteps(clock, lambda: sum(suspensions_ms))
+    reported_ms = clock.now_ms()
+    clock.advance(1_000)
+    suspensions_ms.append(HOUR_MS)
+    clock.set_wall_clock(clock.now_ms() + HOUR_MS)
+    assert steps.age_ms(reported_ms) == HOUR_MS + 1_000

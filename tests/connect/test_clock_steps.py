@@ -9,10 +9,13 @@ import pytest
 from odradek.base.clock import ManualClock
 from odradek.base.clock_steps import ClockSteps
 from odradek.base.error_codes import ErrorCode
+from odradek.changes.copy_config import COPY_ID
 from odradek.changes.copy_status import CopyPhase, CopyStatus
 from odradek.client.errors import BrokerError
-from odradek.connect.copying import task
+from odradek.connect.copying import metrics, task
 from odradek.connect.copying.copies import SinkMemory
+from odradek.connect.copying.stored_entries import summary_entry
+from odradek.connect.core.configs import CONNECTOR, TaskId
 from odradek.connect.core.error_handling import Failure, Stage
 from odradek.connect.plugin.errors import DependencyFailed
 from odradek.connect.tasks import record_errors
@@ -24,7 +27,7 @@ STEP_MS = 7_200_000
 def clock(monkeypatch):
     manual = ManualClock()
     steps = ClockSteps(manual)
-    for module in (task, record_errors):
+    for module in (metrics, task, record_errors):
         monkeypatch.setattr(module, "CLOCK_STEPS", steps)
     return manual
 
@@ -61,3 +64,16 @@ def test_record_that_was_stamped_before_a_step_is_sent_again_instead_of_dropped(
     with pytest.raises(DependencyFailed):
         asyncio.run(errors.give_up(failure, None))
     assert len(dropped) == 1
+
+
+def test_staleness_of_a_sink_omits_a_step_forward(clock):
+    summary = CopyStatus(CopyPhase.STREAMING, "", clock.now_ms() - 1_000)
+    state = SimpleNamespace(
+        configs=SimpleNamespace(connectors={"orders": {COPY_ID: "id"}}),
+        statuses=SimpleNamespace(by_task={TaskId("orders", CONNECTOR): SimpleNamespace(worker="w", state=None)}, tasks_of=lambda name: {}),
+        offsets=SimpleNamespace(of=lambda name: [summary_entry("id", summary)]),
+    )
+    clock.set_wall_clock(clock.now_ms() + STEP_MS)
+    clock.advance(60_000)
+
+    assert next(metrics.copy_families("w", state)) == (metrics.STALENESS, [(["orders"], 61.0)])

@@ -26,7 +26,6 @@ from odradek.base.backoff import Backoff
 from odradek.base.errors import StartRefused
 from odradek.base.json_value import compact_json
 from odradek.client.admin.admin import Admin
-from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.errors import ClientError
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.services.core.progress import STALL_S, PartPositions
@@ -307,7 +306,7 @@ async def _assembled(
                 metrics.PREFIX,
                 lambda: chain(
                     health.families(),
-                    copy_families(url.partition("://")[2], state, wall_clock_ms()),
+                    copy_families(url.partition("://")[2], state),
                     metrics.families(
                         url.partition("://")[2],
                         state.statuses.by_task,

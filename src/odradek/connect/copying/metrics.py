@@ -23,7 +23,7 @@ DIFFERING: Final = Metric(
 )
 
 
-def copy_families(worker: str, state: State, now_ms: int) -> Iterator[Family]:
+def copy_families(worker: str, state: State) -> Iterator[Family]:
     """`worker` is this worker's ID in the statuses. A sink has no staleness until its first copy is complete."""
     staleness: list[Value] = []
     blocked: list[Value] = []
@@ -39,7 +39,7 @@ def copy_families(worker: str, state: State, now_ms: int) -> Iterator[Family]:
         is_blocked = summary is not None and summary.phase == CopyPhase.BLOCKED
         blocked.append(([escaped(name)], int(has_failed or is_blocked)))
         if summary is not None and summary.complete_ms is not None:
-            staleness.append(([escaped(name)], max(now_ms - CLOCK_STEPS.translate(summary.complete_ms), 0) / 1_000))
+            staleness.append(([escaped(name)], CLOCK_STEPS.age_ms(summary.complete_ms) / 1_000))
     yield STALENESS, staleness
     yield BLOCKED, blocked
     yield DIFFERING, differing

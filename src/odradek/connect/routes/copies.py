@@ -20,7 +20,6 @@ from odradek.base.errors import OdradekError
 from odradek.base.json_value import compact_json
 from odradek.changes.copy_config import COPY_ID
 from odradek.changes.copy_status import CopyPhase, CopyStatus, JobKind, JobState, JobStatus, TableComparison
-from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.connect.access.rights import READ, Use, enforce, first_denial
 from odradek.connect.copying.check import CopyCheck, check_copy
 from odradek.connect.copying.stored_entries import CANCEL, REQUEST, StoredEntries
@@ -126,7 +125,7 @@ class CopyRoutes:
             status = replace(status, problem="The sink has a problem, which its owner can see.")
         if failure := self._failure(name):
             status = replace(status, phase=CopyPhase.BLOCKED, problem=failure)
-        staleness_s = None if status.complete_ms is None else max(wall_clock_ms() - CLOCK_STEPS.translate(status.complete_ms), 0) / 1_000
+        staleness_s = None if status.complete_ms is None else CLOCK_STEPS.age_ms(status.complete_ms) / 1_000
         job = _job(entries.job, requests_of(store.state.offsets, name).get(REQUEST), caller)
         return Reply(msgspec.json.encode(replace(status, staleness_seconds=staleness_s, tables=visible, job=job)), 200)
 
