@@ -176,8 +176,8 @@ class SourceTask:
         stopped: asyncio.Task[bool] = asyncio.create_task(self._signals.stop.wait())
         watch = asyncio.create_task(watch_writes(self._writing.pending, self._plan.worker.offset_flush_timeout_ms / 1_000, self._host))
         try:
-            if companion is not None:
-                await _unless_stopped(companion.start(), stopped)
+            # Its start marks the tables as catching up, and a paused task would leave them so.
+            unstarted = companion
             while not self._signals.stop.is_set():
                 if self._signals.is_paused:
                     await self._tell(await self._writing.store())
@@ -185,6 +185,10 @@ class SourceTask:
                     changed: asyncio.Task[bool] = asyncio.create_task(self._signals.pause_changed.wait())
                     await asyncio.wait([stopped, changed], return_when=asyncio.FIRST_COMPLETED)
                     changed.cancel()
+                    continue
+                if unstarted is not None:
+                    await _unless_stopped(unstarted.start(), stopped)
+                    unstarted = None
                     continue
                 self._stall.on_turn()
                 started_s = time.monotonic()

@@ -7,6 +7,7 @@ from contextlib import closing
 import pytest
 
 from odradek.client.blocking import Admin
+from odradek.connect.tasks.source_task import SourceTask
 from tests.connect.cdc.catalog.followed import Followed
 from tests.connect.cdc.test_cdc_recovery import both, only_mariadb, only_postgres
 from tests.connect.cdc.test_cdc_recovery import server as server
@@ -311,3 +312,28 @@ def test_a_purge_removes_only_what_the_source_has_created(shop):
     assert (status, "pg_drop_replication_slot" in error["message"]) == (502, True)
     shop.sql(*shop.worker(f"DELETE /connectors/{shop.name}?purge=true&force=true")[1]["remaining"])
     assert shop.sql(OBJECTS) == [("mine",), ("odradek_cdc",)]
+
+
+@only_postgres
+def test_tables_stay_ready_when_a_paused_source_restarts(shop, monkeypatch):
+    paused_tasks, tell = set(), SourceTask._tell
+
+    async def note_pause(task, stored):
+        if task.connector == shop.name and task._signals.is_paused:
+            paused_tasks.add(task)
+        await tell(task, stored)
+
+    monkeypatch.setattr(SourceTask, "_tell", note_pause)
+    shop.sql("CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
+    shop.start()
+    shop.assert_equal("t")
+    shop.worker(f"PUT /connectors/{shop.name}/pause")
+    wait_until(lambda: paused_tasks, "the pause")
+
+    assert shop.worker(f"POST /connectors/{shop.name}/tasks/0/restart")[0] == 204
+    wait_until(lambda: len(paused_tasks) == 2, "the pause of the new task")
+
+    assert [table.status for table in shop.catalog().tables.values()] == ["ready"]
+    shop.sql("INSERT INTO t VALUES (2)")
+    shop.resume()
+    shop.assert_equal("t")
