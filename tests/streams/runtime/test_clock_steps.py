@@ -4,10 +4,10 @@ import time
 
 import pytest
 
-from odradek.client import Resource, ResourceType
+from odradek.client import NewTopic, Resource, ResourceType
 from odradek.streams.errors import ProcessingError
 from odradek.testing import Kafka
-from tests.streams.runtime.harness import EXACTLY_ONCE, Harness, in_loop
+from tests.streams.runtime.harness import EXACTLY_ONCE, Harness, counter, in_loop
 from tests.support.polling import until
 
 STEP_MS = 5 * 3_600_000
@@ -61,3 +61,29 @@ async def test_future_timestamp_is_an_error_when_its_topic_accepts_any(kafka):
     with pytest.raises(ProcessingError, match="ahead of the clock"):
         async with kafka.word_count().start() as instance:
             await instance.wait()
+
+
+@pytest.mark.parametrize("rejected_count", [1, 5])
+@in_loop
+async def test_at_least_once_counts_nothing_twice_when_a_broker_rejects_earlier_timestamps(cluster, tmp_path, rejected_count):
+    """The changelog accepts the updates, and the result topic rejects them, so a return to the last commit would repeat them."""
+    kafka = Harness(cluster.bootstrap, "twice", tmp_path)
+    await kafka.create()
+    await accept_future_timestamps(kafka, STEP_MS * 2)
+    now_ms = time.time_ns() // 1_000_000
+    await kafka.write(["milk"], timestamps_ms=[now_ms - 1_000])
+    await kafka.write(["tea"] * rejected_count, timestamps_ms=[now_ms + STEP_MS] * rejected_count)
+    await accept_future_timestamps(kafka, 3_600_000)
+    async with kafka.admin() as admin:
+        settings = {"cleanup.policy": "compact", "message.timestamp.after.max.ms": 2 * STEP_MS}
+        (await admin.create_topics({"twice-counts-changelog": NewTopic(1, settings=settings)})).all()
+    app = kafka.app({"statestore.cache.max.bytes": 0})
+    words = app.stream(kafka.source, value=str).group_by(lambda word: word, key=str, value=str)
+    words.count("counts").to_stream().map_values(str).to(kafka.sink, value=str)
+
+    async with app.start() as instance:
+        assert await kafka.counts(1 + rejected_count) == {"milk": 1, "tea": rejected_count}
+        assert await counter(instance, "recoveries") == 0
+
+    results = await kafka.read(1 + rejected_count)
+    assert [record.timestamp_ms for record in results if record.key == b"milk"] == [now_ms - 1_000]

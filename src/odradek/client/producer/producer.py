@@ -512,6 +512,10 @@ class Producer(BulkSending[SentKey, SentValue], TransactionalSending, ClosedWhen
             raise Misuse("the producer is not open: use `async with Producer(...) as producer`")
         return self._sender.track_history()
 
+    def _correct_timestamps_with(self, correction: Callable[[str, int], Callable[[int], int] | None]) -> None:
+        """For Streams; see `Accumulator.timestamp_correction`."""
+        self._accumulator.timestamp_correction = correction
+
     # Callbacks
 
     def _on_batch_failed(self, batch: PendingBatch) -> None:

@@ -47,6 +47,8 @@ class TaskEnvironment:
     max_ahead_ms: int = -1
     # That limit does not apply to the record timestamps of these topics. A broker has checked them, so the clock was set back since.
     checked_topics: frozenset[str] = frozenset()
+    # Without that limit, this gets the topic of a record that is over an hour ahead, or None if only `timestamp=` has put it there.
+    on_future_input: Callable[[str | None], None] = lambda topic: None
     # Whether a timestamp far ahead of `now_ms` is logged. That needs a real clock, and matters only to operators that depend on time.
     warns_of_future: bool = False
     late_topic: str | None = None

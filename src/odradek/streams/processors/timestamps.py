@@ -14,6 +14,8 @@ from odradek.streams.processors.node import NodeContext, TaskEnvironment
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
 _MILLISECOND: Final = timedelta(milliseconds=1)
 _WARNING_AHEAD_MS: Final = 600_000
+# The default of the topic setting `message.timestamp.after.max.ms`.
+BROKER_MAX_AHEAD_MS: Final = 3_600_000
 # The years 2001 to 2096 in other units. As milliseconds, these numbers are in early 1970 or after the year 30,000.
 _UNITS: Final = {unit: range(10**digits, 4 * 10**digits) for unit, digits in (("seconds", 9), ("microseconds", 15), ("nanoseconds", 18))}
 
@@ -57,5 +59,17 @@ class TimestampCheck:
             source.warn_once(
                 "a timestamp is far ahead of the clock and can close windows early; timestamp.max.ahead.ms rejects such records"
             )
-        self.unchecked_max[source.name] = now_ms + limit_ms if limit_ms >= 0 else max(now_ms, timestamp) + _WARNING_AHEAD_MS
-        return self.unchecked_max[source.name]
+        if limit_ms >= 0:
+            unchecked_max = now_ms + limit_ms
+        elif timestamp - now_ms > BROKER_MAX_AHEAD_MS:
+            self._environment.on_future_input(self._topic_with(timestamp))
+            unchecked_max = timestamp + _WARNING_AHEAD_MS
+        else:
+            unchecked_max = min(max(now_ms, timestamp) + _WARNING_AHEAD_MS, now_ms + BROKER_MAX_AHEAD_MS)
+        self.unchecked_max[source.name] = unchecked_max
+        return unchecked_max
+
+    def _topic_with(self, timestamp: int) -> str | None:
+        """The topic of the current record, unless `timestamp` is clearly later than the record's own."""
+        record = self._context.record
+        return record.topic if record is not None and timestamp - record.timestamp_ms <= _WARNING_AHEAD_MS else None

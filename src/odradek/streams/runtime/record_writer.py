@@ -35,7 +35,7 @@ from odradek.streams.records import OutputRecord
 from odradek.streams.runtime.batch_scans import with_largest_value
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.error_handling import ErrorHandlers, ProductionError
-from odradek.streams.runtime.future_timestamps import TimestampLimit
+from odradek.streams.runtime.future_timestamps import TimestampCorrection, TimestampLimit
 from odradek.streams.runtime.membership import Membership
 from odradek.streams.runtime.oversized_records import size_of, too_large
 from odradek.streams.runtime.retention_markers import RetentionMarkers
@@ -96,6 +96,7 @@ class RecordWriter:
         # None with exactly-once, where the coordinator rejects the transaction of an evicted member.
         self._lease: WriteLease | None = None
         self._timestamp_limit: TimestampLimit | None = None
+        self.timestamp_correction = TimestampCorrection(clients.environment.now_ms)
 
     @property
     def producer(self) -> Producer:
@@ -111,6 +112,8 @@ class RecordWriter:
                 self._lease = WriteLease(self.membership, self._clients.environment.now_ms, poll_s=self._clients.settings[POLL_MS] / 1_000)
             self._producer = await self._clients.producer(lease=self._lease).start()
             self.history = None if self._is_transactional else self._producer.track_history()
+            if not self._is_transactional:
+                self._producer._correct_timestamps_with(self.timestamp_correction.on_rejected)
 
     @property
     def limits_timestamps(self) -> bool:
@@ -186,6 +189,8 @@ class RecordWriter:
     async def _send_output(self, task: TaskContext, output: list[OutputRecord]) -> None:
         if self._timestamp_limit is not None:
             output = self._timestamp_limit.apply(output)
+        elif not self._is_transactional:
+            output = await self.timestamp_correction.apply(output)
         by_topic = _by_topic(output)
         for topic, records in by_topic.items():
             self._largest[topic] = with_largest_value(records, self._largest.get(topic))

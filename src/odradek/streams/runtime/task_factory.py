@@ -49,6 +49,7 @@ class TaskFactory:
         self.watermarks = plan if plan.needed and not settings.follows_java else None
         self.max_ahead_ms = settings[MAX_AHEAD_MS]
         self.checked_topics: frozenset[str] = frozenset()
+        self.on_future_input: Callable[[str | None], None] = lambda topic: None
         self._clients = clients
         self._directory = directory
         self._handlers = handlers
@@ -96,6 +97,7 @@ class TaskFactory:
             follows_java=self._settings.follows_java,
             max_ahead_ms=-1 if part.is_global else self.max_ahead_ms,
             checked_topics=self.checked_topics,
+            on_future_input=(lambda topic: None) if part.is_global else self.on_future_input,
             warns_of_future=self._depends_on_time and not part.is_global,
             defers_long_flushes=True,
             pacer=self._pacer,

@@ -27,13 +27,14 @@ from odradek.streams.assignment.task_id import TaskId
 from odradek.streams.backends.snapshots import Snapshots
 from odradek.streams.errors import FatalError
 from odradek.streams.processors.pacer import Pacer
+from odradek.streams.processors.timestamps import BROKER_MAX_AHEAD_MS
 from odradek.streams.records import OutputRecord
 from odradek.streams.runtime.changelog_reader import UNCOMMITTED_BYTES_MAX, ChangelogReader
 from odradek.streams.runtime.classic_membership import ClassicMembership
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.cohort import SHARED_BYTES_MAX, SHARED_RECORDS_MAX, CohortMember
 from odradek.streams.runtime.error_handling import ErrorHandlers, ensure_dead_letter_topic
-from odradek.streams.runtime.future_timestamps import BROKER_MAX_AHEAD_MS, checked_topics
+from odradek.streams.runtime.future_timestamps import checked_topics
 from odradek.streams.runtime.global_stores import GlobalStores
 from odradek.streams.runtime.handover import Handover, is_sender
 from odradek.streams.runtime.history_guard import HistoryGuard, WritesLost
@@ -126,6 +127,7 @@ class Worker:
         self._subtopologies = subtopology_topics(topology, settings)
         changelogs = {topology.changelog_topic(name): spec for name, spec in topology.stores.items() if topology.is_logged(name)}
         self._writer = RecordWriter(clients, self._handlers, counters, changelogs)
+        self._factory.on_future_input = self._writer.timestamp_correction.on_future_input
         # A transaction that is already open cannot get the timeout of a long flush.
         has_snapshots = any(spec.has_snapshots for spec in topology.stores.values())
         self._defers_output = has_snapshots or settings.commit_interval_ms <= _DEFERRING_INTERVAL_MS_MAX
@@ -206,8 +208,8 @@ class Worker:
             self._end_poll()
 
     async def _start(self, stack: AsyncExitStack, admin: AdminClient) -> None:
-        self._admin = admin
         """The stack closes the tasks, aborts the transaction, and only then leaves the group."""
+        self._admin = self._writer.timestamp_correction.admin = admin
         watch = TableWatch(admin, self._clients.environment.now_ms, _warn_of_table)
         if tables := self.topology.table_topics():
             await watch.add_topics(tables, self.topology.cataloged_topics)

@@ -81,6 +81,9 @@ class Accumulator:
         self.transaction_error: ClientError | None = None
         # Translates a leader's error for the user, depending on the state of the transaction.
         self.explained: Callable[[BrokerError], ClientError] = lambda refusal: refusal
+        # Gets the topic and the greatest timestamp of a batch that a leader has rejected for its timestamps. It returns a function that
+        # corrects them for another attempt, or None if the batch must fail.
+        self.timestamp_correction: Callable[[str, int], Callable[[int], int] | None] = lambda topic, timestamp_ms: None
 
     @property
     def bytes_held(self) -> int:
@@ -227,6 +230,8 @@ class Accumulator:
             batch.base_sequence = NO_SEQUENCE
         elif code in _TOO_LARGE and batch.record_count > 1:
             self._split(batch)
+        elif code == ErrorCode.INVALID_TIMESTAMP and (correct := self.timestamp_correction(batch.partition.topic, batch.max_timestamp)):
+            self._correct_timestamps(batch, correct)
         elif error_entry(code).retriable:
             self.again(batch, now_ms, backoff_ms, error)
         else:
@@ -252,14 +257,24 @@ class Accumulator:
     def _split(self, batch: PendingBatch) -> None:
         """Re-enqueue a batch that was too large as two halves."""
         queue = self._queues[batch.partition]
-        self._leave_flight(batch)
-        self.counters.retries += 1
-        first, second = halves(batch)
-        self.intake.bytes_held += first.size + second.size - batch.size
         # Later batches of the same size would be rejected too.
         queue.batch_size = min(queue.batch_size, batch.size // 2)
-        self._put_back(queue, second)
-        self._put_back(queue, first)
+        self._retry_as(batch, halves(batch))
+
+    def _correct_timestamps(self, batch: PendingBatch, correct: Callable[[int], int]) -> None:
+        """Re-enqueue a batch with other timestamps. That of a single record is in the header; more records must be encoded again."""
+        if batch.record_count == 1:
+            batch.base_timestamp = batch.max_timestamp = correct(batch.max_timestamp)
+            self._retry_as(batch, (batch,))
+        else:
+            self._retry_as(batch, halves(batch, correct))
+
+    def _retry_as(self, batch: PendingBatch, parts: tuple[PendingBatch, ...]) -> None:
+        self._leave_flight(batch)
+        self.counters.retries += 1
+        self.intake.bytes_held += sum(part.size for part in parts) - batch.size
+        for part in reversed(parts):
+            self._put_back(self._queues[batch.partition], part)
 
     def _put_back(self, queue: PartitionQueue, batch: PendingBatch) -> None:
         """Re-enqueue a batch in its original order, whatever the order of the responses."""

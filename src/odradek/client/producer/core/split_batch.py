@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from odradek.client.producer.core.batch_intake import SEQUENCES
 from odradek.client.producer.core.pending_batch import PendingBatch
 from odradek.records.batch import decode_records
@@ -9,15 +11,16 @@ from odradek.records.builder import NO_SEQUENCE
 from odradek.records.compression import Codec
 
 
-def halves(batch: PendingBatch) -> tuple[PendingBatch, PendingBatch]:
-    """Return two batches with the records and sequence numbers of `batch`, which is done when both are."""
+def halves(batch: PendingBatch, timestamp_of: Callable[[int], int] | None = None) -> tuple[PendingBatch, PendingBatch]:
+    """Return two batches with the records and sequence numbers of `batch`, which is done when both are. `timestamp_of` maps timestamps."""
     assert batch.record_count > 1, "a record cannot be split"
     records = decode_records(bytes(batch.encode(Codec.NONE, None)))
     middle = len(records) // 2
     first, second = PendingBatch(batch.partition, batch.created_ms), PendingBatch(batch.partition, batch.created_ms)
     for part, own in ((first, records[:middle]), (second, records[middle:])):
         for record in own:
-            part.append(record.key, record.value, record.timestamp, record.headers)
+            timestamp_ms = record.timestamp if timestamp_of is None else timestamp_of(record.timestamp)
+            part.append(record.key, record.value, timestamp_ms, record.headers)
         # A batch with attempts accepts no more records.
         part.attempts = batch.attempts
         part.position = batch.position + own[0].offset
