@@ -308,3 +308,25 @@ def test_tombstone_of_an_idle_log_is_removed_by_one_more_compaction(restarts, mo
 
     run_scenario(scenario)
     assert [call.args for call in log.info.call_args_list] == [("compacted log",)] * 2
+
+
+def test_compaction_that_does_not_fit_waits_for_more_disk_space() -> None:
+    async def scenario(node: SickNode) -> None:
+        await node.create("customers", cleanup_policy="compact", internal_segment_bytes="100000", min_compaction_lag_ms="20000")
+        for key in [0] * 9 + list(range(1, 29)):
+            batch = encode_batch([Record(0, node.clock.now_ms(), b"%d" % key, bytes(10_000), ())])
+            assert (await node.send("customers", batch))[0] == ErrorCode.NONE
+        capacity_bytes = node.disk.capacity_bytes
+        await asyncio.sleep(10)
+        node.disk.capacity_bytes = node.disk.used_bytes + 5_000
+
+        await asyncio.sleep(400)
+        assert 1 <= node.said("compaction is postponed") <= 12
+        assert node.said("compacted log") == 0
+
+        node.disk.capacity_bytes = capacity_bytes
+        await asyncio.sleep(15)
+        assert node.said("compacted log") == 1
+        assert len(await values_in(node, "customers")) == 29
+
+    run_scenario(scenario, log_cleaner_backoff_ms="1000")

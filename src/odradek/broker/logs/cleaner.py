@@ -5,7 +5,7 @@ and writing happens in a separate process, or in a thread if the files exist onl
 swaps in each new segment.
 
 A log with a damaged segment is marked uncleanable and reported, and the other logs continue. A failed disk takes its log directory
-offline. On a full disk, the log is retried later.
+offline. On a full disk, the log is retried when there is more space (`cleaner_space`).
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ from odradek.broker.configs.dynamic import DynamicConfiguration
 from odradek.broker.logs.cleaner_pace import CleanerEnded, CleanerPace, CleaningStopped, IoThrottle
 from odradek.broker.logs.cleaner_peers import CleanerPeers
 from odradek.broker.logs.cleaner_progress import Progress
+from odradek.broker.logs.cleaner_space import SpaceWait, is_out_of_space, next_wait, usable_bytes_of
 from odradek.broker.logs.cleaner_thread import in_thread
 from odradek.broker.logs.leases import POLL_INTERVAL_S, wait_for_grant
 from odradek.config.broker.log_settings import (
@@ -95,6 +96,7 @@ class LogCleaner:
         self._exceeded_limits: dict[TopicPartition, int] = {}
         # When to retry logs whose cleaning ran out of disk space or was abandoned.
         self._postponed_ms: dict[TopicPartition, int] = {}
+        self._space_waits: dict[Log, SpaceWait] = {}
         self._expiries: dict[Log, TombstoneExpiry] = {}
         self.statistics = CleaningStatistics()
         self.dirtiest_ratio = 0.0
@@ -195,6 +197,7 @@ class LogCleaner:
         now_ms = self._clock.now_ms()
         uncleanable = {held.topic_partition for held in self.uncleanable()}
         self._expiries = {held: one for held, one in self._expiries.items() if self._logs.get(held.topic_partition) is held}
+        self._space_waits = {held: wait for held, wait in self._space_waits.items() if self._logs.get(held.topic_partition) is held}
         for number, held in enumerate(self._logs):
             if number % LOGS_PER_TURN == LOGS_PER_TURN - 1:
                 await asyncio.sleep(0)
@@ -214,7 +217,11 @@ class LogCleaner:
                 self._failed(held, error)
         self.dirtiest_ratio = max((dirty.dirty_ratio for dirty in found), default=0.0)
         self.delay_ms_max = max((dirty.delay_ms for dirty in found), default=0)
-        return dirtiest(dirty for dirty in found if _can_be_cleaned(dirty.log))
+        return dirtiest(dirty for dirty in found if _can_be_cleaned(dirty.log) and not self._waits_for_space(dirty.log))
+
+    def _waits_for_space(self, held: Log) -> bool:
+        wait = self._space_waits.get(held)
+        return wait is not None and not wait.is_over(held, self._clock.monotonic_ms())
 
     def _expiry_of(self, held: Log) -> TombstoneExpiry:
         if held not in self._expiries:
@@ -229,6 +236,8 @@ class LogCleaner:
 
     async def _clean(self, held: Log, lease: Lease, pace: CleanerPace) -> None:
         record_bytes_max = held.configuration.max_decompressed_message_bytes
+        # Replaced segments can still take space after a failure, and their deletion is no reason for another attempt.
+        usable_bytes = usable_bytes_of(held) if held in self._space_waits else 0
         try:
             if not await wait_for_grant(lease):
                 raise CleaningStopped
@@ -256,6 +265,9 @@ class LogCleaner:
             log.error("log is not compacted until max.decompressed.message.bytes is raised", extra=extra)
         except Exception as error:  # an error in one log must not stop the cleaning of the others
             self._failed(held, error)
+            if is_out_of_space(error):
+                backoff_ms = self._configuration[LOG_CLEANER_BACKOFF_MS]
+                self._space_waits[held] = next_wait(self._space_waits.get(held), held, usable_bytes, backoff_ms, self._clock.monotonic_ms())
         finally:
             self._leases.pop(held.topic_partition).release()
             self._processes_kept_until_ms = self._clock.monotonic_ms() + PROCESS_IDLE_MS
@@ -296,6 +308,7 @@ class LogCleaner:
         self._expiry_of(dirty.log).on_cleaned(end_offset, self._clock.now_ms(), statistics.expiring_bytes)
         self.peers.end_cleaning(dirty.log, statistics.withheld_records)
         self._postponed_ms.pop(dirty.log.topic_partition, None)
+        self._space_waits.pop(dirty.log, None)
         self.statistics = statistics
         log.info(
             "compacted log",
