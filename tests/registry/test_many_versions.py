@@ -5,6 +5,7 @@ import json
 import pytest
 
 from odradek.registry import schema_reader
+from odradek.registry.core.state import State
 from odradek.registry.schema_reader import SchemaReader
 from tests.registry.asking import record
 
@@ -37,6 +38,36 @@ def test_registration_reads_as_many_schemas_with_ten_times_the_versions(ask, sub
         counts.append(len(reads))
 
     assert counts[4 * CACHED] == counts[4]
+
+
+def test_registration_and_lookup_list_no_versions(ask, subject, monkeypatch):
+    def register(number):
+        body = {"schemaType": "PROTOBUF", "schema": f'syntax = "proto3"; message Order {{ int32 id{number} = 1; }}'}
+        assert ask(f"POST /subjects/{subject}/versions", body)[0] == 200
+        assert ask(f"POST /subjects/{subject}", body)[1]["version"] == number + 1
+
+    for number in range(20):
+        register(number)
+    listed, versions = [], State.versions
+
+    def counted(self, name, **options):
+        found = versions(self, name, **options)
+        listed.extend(found)
+        return found
+
+    monkeypatch.setattr(State, "versions", counted)
+    register(20)
+    register(3)
+
+    assert len(listed) == 0
+
+
+def test_versions_that_are_imported_out_of_order_are_listed_in_order(ask, subject):
+    for version in (3, 1, 2):
+        imported(ask, subject, version, 8_000 + version, build(version + 100))
+
+    assert ask(f"GET /subjects/{subject}/versions")[1] == [1, 2, 3]
+    assert ask(f"GET /subjects/{subject}/versions/latest")[1]["version"] == 3
 
 
 def imported(ask, subject, version, schema_id, schema, **fields):

@@ -13,8 +13,8 @@ from odradek.registry.core.compatibility_check import compared_with, level_of, m
 from odradek.registry.core.fingerprint import Fingerprint
 from odradek.registry.core.refusal import Code, Refusal, incompatible, schema_not_found, subject_not_found
 from odradek.registry.core.registration import (
+    Candidates,
     SchemaRequest,
-    candidates,
     check_mode,
     check_reference_types,
     check_references_apply,
@@ -150,7 +150,7 @@ class Registry:
         content, parsed = await self._understood(subject, request, config, normalize=normalize, is_import=is_import)
         if not is_import:
             check_rules(content.rule_set)
-        existing = candidates(self.state.versions(subject), request, is_registration=True)
+        existing = Candidates(self.state, subject, request, is_registration=True)
         # An import keeps every version exactly as the other registry had it, so only an identical one counts.
         if is_import:
             known = await self._identical(existing, content)
@@ -159,15 +159,23 @@ class Registry:
         if known is not None:
             return known
         if not is_import and not is_forced:
-            messages = await self._incompatible(self.state.versions(subject), content, parsed, config)
+            earlier = self._earlier_versions(subject, config)
+            messages = await self._incompatible(earlier, content, parsed, config)
             if messages:
                 raise incompatible(self.rules.incompatible_code, subject, messages)
-            if paths := unchecked_paths(self.state.versions(subject), content, config):
+            if paths := unchecked_paths(earlier, content, config):
                 log.warning("a JSON Schema changes keywords whose compatibility is not checked", extra={"subject": subject, "paths": paths})
         version = new_version(self.state, subject, content, request, is_import=is_import)
         await self._topic.write(list(records_of(self.state, version)))
         kept = self.state.version(subject, version.version)
         return None if kept is None or kept.digest != version.digest else kept
+
+    def _earlier_versions(self, subject: str, config: SubjectConfig) -> list[SchemaVersion]:
+        """The live versions in order, or only the latest if a compatibility check needs no other."""
+        if config.compatibility_group or level_of(config).is_transitive:
+            return self.state.versions(subject)
+        latest = self.state.latest(subject)
+        return [] if latest is None else [latest]
 
     async def _understood(
         self, subject: str, request: SchemaRequest, config: SubjectConfig, *, normalize: bool, is_import: bool = False
@@ -188,8 +196,10 @@ class Registry:
             check_field_names(parsed)
         kept = _as_kept(content, parsed, normalize=not is_import and (normalize or bool(config.normalize)))
         # A client must still be able to register a schema that its subject already has.
-        if is_new and content.references and not any(is_same(kept, old.content) for old in self.state.versions(subject)):
-            check_references_apply(self.state, context_of(subject), content.references, kept.references)
+        if is_new and content.references:
+            live = (old for old in self.state.with_text(subject, kept.schema) if not old.is_deleted)
+            if not any(is_same(kept, old.content) for old in live):
+                check_references_apply(self.state, context_of(subject), content.references, kept.references)
         return kept, parsed
 
     async def _incompatible(
@@ -247,7 +257,7 @@ class Registry:
         Raises:
             Refusal: the subject does not exist or does not contain the schema.
         """
-        if not self.state.versions(subject, deleted=deleted):
+        if self.state.latest(subject, deleted=deleted) is None:
             raise subject_not_found(subject)
         found = await self._find(subject, request, normalize=normalize, deleted=deleted) if request.content.schema.strip() else None
         if found is None:
@@ -257,19 +267,19 @@ class Registry:
     async def _find(
         self, subject: str, request: SchemaRequest, *, normalize: bool, deleted: bool = False, is_registration: bool = False
     ) -> SchemaVersion | None:
-        versions = candidates(self.state.versions(subject, deleted=deleted), request, is_registration=is_registration)
-        if not versions:
+        candidates = Candidates(self.state, subject, request, is_registration, deleted)
+        if candidates.is_empty:
             return None
         content = replace(request.content, references=with_versions(self.state, subject, request.content.references))
         texts = reference_texts(self.state, context_of(subject), content.references, deleted=True)
         parsed = await self._schemas.read(content, texts, is_new=False)
         normalize = normalize or bool(self.config_of(subject).normalize)
         content = _as_kept(content, parsed, normalize=normalize)
-        return await self._same(versions, content, parsed, is_normalized=normalize, ignores_unsaid=True)
+        return await self._same(candidates, content, parsed, is_normalized=normalize, ignores_unsaid=True)
 
     async def _same(
         self,
-        versions: Sequence[SchemaVersion],
+        candidates: Candidates,
         content: Content,
         parsed: ParsedSchema,
         *,
@@ -277,14 +287,14 @@ class Registry:
         ignores_unsaid: bool = False,
     ) -> SchemaVersion | None:
         """The first identical version, or else the first that is equivalent by the rules of Confluent's registry."""
-        found = await self._identical(versions, content, ignores_unsaid=ignores_unsaid)
-        if found is not None or not versions:
+        found = await self._identical(candidates, content, ignores_unsaid=ignores_unsaid)
+        if found is not None or candidates.is_empty:
             return found
         keys = {await self._schemas.lookup_key(parsed.normalized() if is_normalized else parsed)}
         if is_normalized and (former := former_normal_text(parsed)) is not None:
             keys.add(former)
         hashes = set(map(hash, keys))
-        known = self.state.fingerprints.get(versions[0].subject, {})
+        versions, known = candidates.matching(hashes), self.state.index(candidates.subject).fingerprints
         for one in [old for old in versions if old.version not in known or known[old.version].lookup_hash in hashes]:
             # A request without references can match a version that has some: generated classes carry their schema inlined.
             assumed = replace(content, schema=one.content.schema, references=content.references or one.content.references)
@@ -294,15 +304,15 @@ class Registry:
                         return one
         return None
 
-    async def _identical(
-        self, versions: Sequence[SchemaVersion], content: Content, *, ignores_unsaid: bool = False
-    ) -> SchemaVersion | None:
+    async def _identical(self, candidates: Candidates, content: Content, *, ignores_unsaid: bool = False) -> SchemaVersion | None:
         """The first version with this canonical text. The stored text may differ: Karapace sorts the keys of Avro and JSON Schema."""
+        wanted_hash = hash(content.schema)
+        versions = candidates.matching([wanted_hash])
         with_same_text = (old for old in versions if old.content.schema == content.schema)
         found = next((old for old in with_same_text if is_same(content, old.content, ignores_unsaid=ignores_unsaid)), None)
         if found is not None or not versions:
             return found
-        known, wanted_hash = self.state.fingerprints.get(versions[0].subject, {}), hash(content.schema)
+        known = self.state.index(candidates.subject).fingerprints
         for one in [old for old in versions if old.version not in known or known[old.version].canonical_hash == wanted_hash]:
             if one.content.schema_type == content.schema_type:
                 with suppress(Refusal):
@@ -313,12 +323,12 @@ class Registry:
 
     async def _parsed_with_fingerprint(self, version: SchemaVersion) -> ParsedSchema:
         """Like `parsed`, and store the version's fingerprint unless the state has changed under it meanwhile."""
-        fingerprints = self.state.fingerprints
+        index = self.state.index(version.subject)
         parsed = await self.parsed(version)
         with suppress(Refusal):
             fingerprint = Fingerprint(hash(parsed.canonical_text), hash(await self._schemas.lookup_key(parsed)))
             if self.state.version(version.subject, version.version) is version:
-                fingerprints.setdefault(version.subject, {})[version.version] = fingerprint
+                index.add_fingerprint(version, fingerprint)
         return parsed
 
 

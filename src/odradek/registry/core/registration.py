@@ -5,7 +5,7 @@ The steps are separate functions because parsing and compatibility checks can be
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator
 from dataclasses import dataclass, replace
 from typing import final
 
@@ -262,7 +262,7 @@ def records_of(state: State, version: SchemaVersion) -> Iterator[TopicRecord]:
     if context != DEFAULT_CONTEXT and context not in state.contexts:
         yield TopicRecord(ContextKey(context), {"tenant": TENANT, "context": context})
     yield schema_record(version)
-    for old in state.versions(version.subject, deleted=True):
+    for old in state.with_text(version.subject, version.content.schema):
         if not old.is_deleted or old.version == version.version or old.digest != version.digest:
             continue
         # Keep a referenced version, or the schemas that refer to it would become unreadable.
@@ -270,7 +270,34 @@ def records_of(state: State, version: SchemaVersion) -> Iterator[TopicRecord]:
             yield TopicRecord(SchemaKey(old.subject, old.version), None)
 
 
-def candidates(versions: Sequence[SchemaVersion], request: SchemaRequest, *, is_registration: bool) -> list[SchemaVersion]:
-    """The existing versions that can answer a request, newest first. A registration with version -1 accepts only the latest one."""
-    considered = versions[-1:] if is_registration and request.version == LATEST else versions
-    return [one for one in reversed(considered) if request.id in (None, one.id) and request.version in (None, LATEST, one.version)]
+@final
+@dataclass(frozen=True, slots=True)
+class Candidates:
+    """The existing versions that can answer a request. A registration with version -1 accepts only the latest one."""
+
+    state: State
+    subject: str
+    request: SchemaRequest
+    is_registration: bool
+    deleted: bool = False
+
+    @property
+    def is_empty(self) -> bool:
+        latest = self.state.latest(self.subject, deleted=self.deleted)
+        if latest is None:
+            return True
+        return not (self._accepts(latest) or any(map(self._accepts, self.state.versions(self.subject, deleted=self.deleted))))
+
+    def matching(self, hashes: Iterable[int]) -> list[SchemaVersion]:
+        """Those that have a text with one of these hashes or are not parsed yet, newest first."""
+        index = self.state.index(self.subject)
+        versions = (self.state.version(self.subject, number) for number in sorted(index.with_hashes(hashes) | index.unparsed, reverse=True))
+        return [version for version in versions if version is not None and self._accepts(version)]
+
+    def _accepts(self, version: SchemaVersion) -> bool:
+        request = self.request
+        if (version.is_deleted and not self.deleted) or request.id not in (None, version.id):
+            return False
+        if self.is_registration and request.version == LATEST:
+            return version is self.state.latest(self.subject, deleted=self.deleted)
+        return request.version in (None, LATEST, version.version)

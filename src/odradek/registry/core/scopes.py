@@ -54,7 +54,7 @@ def refuse_read_only(state: State, subject: str | None) -> None:
 
 def found_anywhere(state: State, subject: str) -> str:
     """For reads: if an unqualified subject is not in the default context, search the other contexts."""
-    if subject.startswith(":.") or state.versions(subject, deleted=True):
+    if subject.startswith(":.") or state.latest(subject, deleted=True) is not None:
         return subject
     others = (qualified(context, subject) for context in state.all_contexts())
     return next((other for other in others if state.versions(other)), subject)

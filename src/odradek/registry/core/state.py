@@ -14,7 +14,7 @@ from typing import final
 from odradek.base.json_value import JsonObject
 from odradek.registry.core.associations import Association, AssociationKey
 from odradek.registry.core.context_ids import ContextIds
-from odradek.registry.core.fingerprint import Fingerprint
+from odradek.registry.core.fingerprint import VersionIndex
 from odradek.registry.core.json_fields import text, whole
 from odradek.registry.core.plain_records import plain_key, plain_version
 from odradek.registry.core.refusal import Refusal
@@ -48,11 +48,15 @@ class State:
         self.associations: dict[AssociationKey, Association] = {}
         self.overruled: set[SchemaKey] = set()
         self._subjects: dict[str, dict[int, SchemaVersion]] = {}
+        # The subjects whose versions were not added in the order of their numbers.
+        self._unordered: set[str] = set()
+        # The versions of each subject that have references.
+        self._referring: dict[str, set[int]] = {}
         self._ids: dict[str, ContextIds] = {}
         self._referrers: dict[SchemaKey, set[SchemaKey]] = {}
         self._spellings: dict[Key, list[bytes]] = {}
-        # By subject and version. The registry adds them, and `replay` removes those that become invalid.
-        self.fingerprints: dict[str, dict[int, Fingerprint]] = {}
+        # A subject gets one at its first search. The registry adds fingerprints, and `replay` removes those that become invalid.
+        self._indexes: dict[str, VersionIndex] = {}
         # No new schema gets a lower id, because a history that was lost in a restore may have used it.
         self.first_new_id = 1
 
@@ -69,21 +73,43 @@ class State:
 
     def versions(self, subject: str, *, deleted: bool = False) -> list[SchemaVersion]:
         """A subject's versions in order. `deleted` includes soft-deleted versions."""
-        found = self._subjects.get(subject, {})
-        return [found[number] for number in sorted(found) if deleted or not found[number].is_deleted]
+        return [version for version in self._ordered(subject).values() if deleted or not version.is_deleted]
+
+    def _ordered(self, subject: str) -> dict[int, SchemaVersion]:
+        if subject in self._unordered:
+            self._unordered.remove(subject)
+            self._subjects[subject] = dict(sorted(self._subjects[subject].items()))
+        return self._subjects.get(subject, {})
+
+    def index(self, subject: str) -> VersionIndex:
+        """The index of a subject's versions, including soft-deleted ones."""
+        if subject not in self._subjects:
+            return VersionIndex(())
+        if subject not in self._indexes:
+            self._indexes[subject] = VersionIndex(self._subjects[subject].values())
+        return self._indexes[subject]
+
+    def with_text(self, subject: str, schema: str) -> list[SchemaVersion]:
+        """A subject's versions with this stored text in order, including soft-deleted ones."""
+        versions = (self._subjects[subject][number] for number in sorted(self.index(subject).with_hashes([hash(schema)])))
+        return [version for version in versions if version.content.schema == schema]
+
+    def with_references(self, subject: str) -> list[SchemaVersion]:
+        """A subject's live versions that have references, in order."""
+        versions = (self._subjects[subject][number] for number in sorted(self._referring.get(subject, ())))
+        return [version for version in versions if not version.is_deleted]
 
     def version(self, subject: str, number: int) -> SchemaVersion | None:
         """One version, even if it is soft-deleted."""
         return self._subjects.get(subject, {}).get(number)
 
-    def latest(self, subject: str) -> SchemaVersion | None:
-        """The newest live version."""
-        found = self._subjects.get(subject, {})
-        return next((found[number] for number in sorted(found, reverse=True) if not found[number].is_deleted), None)
+    def latest(self, subject: str, *, deleted: bool = False) -> SchemaVersion | None:
+        """The newest version. `deleted` includes soft-deleted versions."""
+        return next((version for version in reversed(self._ordered(subject).values()) if deleted or not version.is_deleted), None)
 
     def highest_version(self, subject: str) -> int:
         """The highest version number, including soft-deleted versions; 0 if there are none."""
-        return max(self._subjects.get(subject, {}), default=0)
+        return next(reversed(self._ordered(subject)), 0)
 
     def ids(self, context: str) -> ContextIds:
         """The IDs of a context, which may be empty."""
@@ -177,9 +203,15 @@ class State:
             raise UnreadableRecord(f"version {key.version} of {key.subject} has the id {version.id}, which belongs to a different schema")
         if before is not None:
             self._remove(before)
-        self._subjects.setdefault(key.subject, {})[key.version] = version
+        versions = self._subjects.setdefault(key.subject, {})
+        if versions and key.version < next(reversed(versions)):
+            self._unordered.add(key.subject)
+        versions[key.version] = version
+        if key.subject in self._indexes:
+            self._indexes[key.subject].add(version)
         ids.add(version.id, version.digest, key)
         if version.content.references:
+            self._referring.setdefault(key.subject, set()).add(key.version)
             for referred in self._referred(version):
                 self._referrers.setdefault(referred, set()).add(key)
 
@@ -193,13 +225,17 @@ class State:
         key = SchemaKey(version.subject, version.version)
         versions = self._subjects[version.subject]
         del versions[version.version]
-        self.fingerprints.get(version.subject, {}).pop(version.version, None)
+        if version.subject in self._indexes:
+            self._indexes[version.subject].remove(version)
+        self._referring.get(version.subject, set()).discard(version.version)
         if not versions:
             del self._subjects[version.subject]
-            self.fingerprints.pop(version.subject, None)
+            self._indexes.pop(version.subject, None)
+            self._referring.pop(version.subject, None)
+            self._unordered.discard(version.subject)
         if key in self._referrers:
             # An import can replace a referenced version, which changes the schemas that include it.
-            self.fingerprints = {}
+            self._indexes = {}
         self._ids[context_of(version.subject)].remove(version.id, key)
         for referred in self._referred(version):
             referrers = self._referrers[referred]

@@ -84,7 +84,7 @@ def with_permitted_references(request: Request, state: State, subject: str, want
     references = tuple(_team_reference(request, state, subject, reference) for reference in wanted.content.references)
     wanted = replace(wanted, content=replace(wanted.content, references=references))
     # The schema is compared with the subject's versions, and an empty one inherits their references.
-    earlier = [reference for one in state.versions(subject) for reference in one.content.references]
+    earlier = [reference for one in state.with_references(subject) for reference in one.content.references]
     require_references(request, state, subject, [*earlier, *wanted.content.references])
     if wanted.id is not None and request.state.operation is not READ and mode_in_force(state, subject) in (Mode.IMPORT, Mode.FORWARD):
         require_import_grant(request, subject)

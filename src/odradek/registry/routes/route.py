@@ -115,11 +115,11 @@ def version_number(request: Request) -> int:
 
 def existing_version(state: State, subject: str, wanted: int, *, deleted: bool) -> SchemaVersion:
     """Raises Refusal if the subject or the version does not exist."""
-    versions = state.versions(subject, deleted=deleted)
-    if not versions:
+    latest = state.latest(subject, deleted=deleted)
+    if latest is None:
         raise subject_not_found(subject)
     if wanted == LATEST:
-        return versions[-1]
+        return latest
     found = state.version(subject, wanted)
     if found is None or (found.is_deleted and not deleted):
         raise version_not_found(wanted)
