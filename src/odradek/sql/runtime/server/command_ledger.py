@@ -11,7 +11,7 @@ The ledger finds the commands that the current state still needs. It is pure.
 
 A *definition* is one life of a relation, a type, an index, a source, a sink or an INSERT query, from its creation to its removal. A command
 is needed if it has changed a needed definition. A definition is needed if it exists, or if a needed command has created or read it.
-`command_revisions` finds the replacements and pauses that later ones have superseded.
+`command_revisions` finds the replacements, migrations and pauses that later ones have superseded.
 `command_summary` checks the result by replaying it, so a dependency that this module misses costs time, but never changes the state.
 """
 
@@ -160,7 +160,7 @@ def _read_names(record: CommandRecord, before: State, outcome: Outcome) -> Itera
     relations += [parent for name, parents in after.parents.items() if parents != catalog.parents.get(name) for parent in parents]
     relations += [index.view for name, index in after.indexes.items() if name not in catalog.indexes]
     for name, sink in after.sinks.items():
-        if name not in catalog.sinks:
+        if sink is not catalog.sinks.get(name):
             yield _definition_of("source" if sink.kind == "source" else "relation", sink.relation, before)
     yield from (_definition_of("relation", name, before) for name in relations)
     yield from (_definition_of("query", query_id, before) for query_id in record.suspended)

@@ -11,15 +11,22 @@
 
 A *revision* is a replacement that keeps the relation's inputs, topic, formats and columns, so that the next one inherits nothing from it.
 It may add columns. Revisions and pauses get numbers, as definitions do in `command_ledger`, and the ledger follows both alike.
+
+Some commands overwrite *parts* of a definition, and change nothing else: a migration sets some tables of a source, a sink's replacement
+sets its options, and a transfer sets the owner. Only the last such command of each part is needed, and those that were in force when
+another needed command read the definition.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import NamedTuple, final
 
+from odradek.sql.language.catalog.catalog import Catalog
+from odradek.sql.language.catalog.databases import SourceChange
 from odradek.sql.language.catalog.model import Source
+from odradek.sql.runtime.ddl.command import command_id
 from odradek.sql.runtime.server.state import CommandRecord, Outcome, State
 
 
@@ -41,6 +48,8 @@ class _History:
     latest: int | None = None
     latest_query_id: str | None = None
     pause: int | None = None
+    # By part, the command that has overwritten it last.
+    parts: dict[str, int] = field(default_factory=dict)
 
     def pending(self, state: State) -> int | None:
         deployment = state.deployments.get(self.latest_query_id or "")
@@ -57,6 +66,7 @@ class Revisions:
     def needed(self) -> list[int]:
         histories = self._histories.values()
         numbers = [number for history in histories for number in (history.current, history.previous, history.latest, history.pause)]
+        numbers += [number for history in histories for number in history.parts.values()]
         return [number for number in numbers if number is not None]
 
     def forget(self, definition: int) -> None:
@@ -64,6 +74,10 @@ class Revisions:
 
     def add(self, record: CommandRecord, before: State, outcome: Outcome, changed: Mapping[int, str], read: set[int]) -> Links:
         """`changed` has the numbers and the names of the existing definitions that the command has changed."""
+        if len(changed) == 1:
+            ((definition, name),) = changed.items()
+            if parts := _overwritten_parts(name, record, before, outcome):
+                return self._add_parts(definition, parts, self._in_force(read - {definition}, before))
         if not changed or record.source_change is not None:
             return Links(self._in_force(read, before))
         if outcome.command_id.startswith(("pause/", "resume/")):
@@ -90,6 +104,11 @@ class Revisions:
             return Links(required, (pending,))
         return Links(self._in_force({*read, definition}, before))
 
+    def _add_parts(self, definition: int, parts: Iterable[str], required: set[int]) -> Links:
+        number = next(self._new_numbers)
+        self._histories.setdefault(definition, _History()).parts.update(dict.fromkeys(parts, number))
+        return Links(required | {definition}, (number,))
+
     def _add_pause(self, before: State, changed: Mapping[int, str]) -> Links:
         """The command can name the query of a revision."""
         required = self._in_force(changed, before)
@@ -102,7 +121,28 @@ class Revisions:
 
     def _in_force(self, definitions: Iterable[int], state: State) -> set[int]:
         histories = [self._histories[definition] for definition in definitions if definition in self._histories]
-        return {number for history in histories for number in (history.current, history.pending(state)) if number is not None}
+        numbers = [number for history in histories for number in (history.current, history.pending(state), *history.parts.values())]
+        return {number for number in numbers if number is not None}
+
+
+def _overwritten_parts(name: str, record: CommandRecord, before: State, outcome: Outcome) -> list[str]:
+    """For a command that has changed only the definition with this name. Empty if the result depends on what the parts were before."""
+    old, new = before.catalog, outcome.state.catalog
+    if record.source_change is not None:
+        return _migrated_tables(record.source_change, old, new)
+    if outcome.command_id == command_id("sink", name, "create") and name in old.sinks:
+        return ["options"] if record.sink_target is None else ["options", "target"]
+    return ["owner"] if outcome.command_id.endswith("/transfer") else []
+
+
+def _migrated_tables(change: SourceChange, before: Catalog, after: Catalog) -> list[str]:
+    """Empty unless the source keeps its tables, their topics and their problems."""
+    if change != SourceChange(source=change.source, changed=change.changed) or before.sources.keys() != after.sources.keys():
+        return []
+    old, new = before.databases[change.source], after.databases[change.source]
+    if old.tables.keys() != new.tables.keys() or replace(old, tables=new.tables) != new:
+        return []
+    return [table.collection for table in change.changed]
 
 
 def _is_revision(name: str, record: CommandRecord, before: State, outcome: Outcome) -> bool:
