@@ -124,6 +124,7 @@ ROUTES = {
     ),
     **dict.fromkeys(("/healthcheck", "/chc/live", "/chc/ready"), ("", None)),
     **dict.fromkeys(("/query", "/query-stream", "/ws/query"), ("READ:orders", QUERY)),
+    "/internal/view-rows": ("NEVER:orders", "{}"),
     **dict.fromkeys(("/internal/read", "/internal/statuses", "/internal/view-usage", "/ksql/terminate"), ("NEVER:orders", "{}")),
     "/internal/command-format": ("NEVER:orders", "{}"),
     **dict.fromkeys(("/internal/commits", "/internal/stop", "/close-query"), ("NEVER:orders", '{"queryId": "OPEN"}')),

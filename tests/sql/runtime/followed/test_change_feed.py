@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from odradek.changes.catalog import TableStatus
 from odradek.sql import subscribe
 from odradek.sql.runtime.followed import change_feed, source_follower
+from odradek.sql.serving.reads import current_rows
 from odradek.sql.serving.reads.followed_rows import FollowedRows
 from odradek.sql.serving.subscriptions import reader, table_commits
 from tests.access.cluster import login
@@ -115,13 +116,13 @@ def test_first_snapshot_of_a_table_decodes_only_its_rows(bank, decoded):
 @pytest.mark.parametrize("is_publisher", [True, False])
 def test_first_snapshot_of_a_view_decodes_only_its_rows(bank, decoded, monkeypatch, is_publisher):
     view, copy, url = f"{bank.name}_cents", Copy(), bank.platform.service.server.url
-    found, published_rows = [], reader.published_rows
+    found, published_rows = [], current_rows.published_rows
 
     async def noted_rows(*arguments):
         found.append(await published_rows(*arguments) if is_publisher else None)
         return found[-1]
 
-    monkeypatch.setattr(reader, "published_rows", noted_rows)
+    monkeypatch.setattr(current_rows, "published_rows", noted_rows)
     bank.client.execute(f"CREATE MATERIALIZED VIEW {view} AS SELECT id, cents FROM lines")
     for number in range(2, 6):
         bank.send(*bank.transaction(number))

@@ -1,12 +1,14 @@
 """The first snapshot of a view of topics comes from its state stores, and equals the topic's rows."""
 
 import asyncio
+from contextlib import closing
 
 import pytest
 
 from odradek.sql import subscribe
 from odradek.sql.runtime.followed.change_feed import HistoryLimit
-from odradek.sql.serving.subscriptions import reader, stored_rows
+from odradek.sql.serving.reads import current_rows, following, stored_rows
+from odradek.sql.serving.subscriptions import reader
 from tests.sql.serving.subscriptions.support import Copy, next_batch
 from tests.support.polling import TIMEOUT_S, wait_until
 
@@ -20,8 +22,9 @@ def found(monkeypatch):
         results.append(await stored_rows.stored_rows(*arguments))
         return results[-1]
 
-    monkeypatch.setattr(reader, "stored_rows", noted_rows)
+    monkeypatch.setattr(current_rows, "stored_rows", noted_rows)
     monkeypatch.setattr(reader, "HISTORY_FOR_SNAPSHOT", HistoryLimit(spare_offsets=0, offsets_per_row=1))
+    monkeypatch.setattr(following, "HISTORY_FOR_SNAPSHOT", reader.HISTORY_FOR_SNAPSHOT)
     monkeypatch.setattr(stored_rows, "PAGE_ENTRIES", 2)
     return results
 
@@ -107,3 +110,14 @@ def test_stores_that_lack_a_commit_are_not_used(server, sql, table, view, found,
         assert sorted(snapshot_of(subscription).rows.elements()) == [(team, 3) for team in "abcde"]
 
     assert found == [None]
+
+
+def test_emit_changes_skips_the_history(sql, table, view, found):
+    fill(sql, table, view)
+
+    with closing(sql.execute(f"SELECT team, total FROM {view} WHERE team < 'c' EMIT CHANGES")) as result:
+        rows = iter(result)
+        table.commit({0: {"team": "a", "n": 9}})
+        assert (sorted([next(rows), next(rows)]), next(rows)) == ([("a", 3), ("b", 3)], ("a", 9))
+
+    assert found[0] is not None

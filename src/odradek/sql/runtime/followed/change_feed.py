@@ -183,9 +183,7 @@ class ChangeFeed:
     async def _records_until(self, version: Version) -> AsyncIterator[list[ConsumerRecord]]:
         ends = self._ends(version)
         if not self.offsets:
-            starts = await self._follower.topics.starts(self._topics)
-            self.offsets = {partition: starts.get(partition, 0) for partition in ends}
-            async for records in self._latest_records(version, ends):
+            async for records in self.latest_records(version):
                 yield records
         for partition, end in ends.items():
             while self.offsets[partition] < end:
@@ -195,8 +193,11 @@ class ChangeFeed:
                     yield records
                 self.offsets[partition] = next_offset_of(read)
 
-    async def _latest_records(self, version: Version, ends: Offsets) -> AsyncIterator[list[ConsumerRecord]]:
+    async def latest_records(self, version: Version) -> AsyncGenerator[list[ConsumerRecord], None]:
         """Skip the history of the tables that exceed the limit. If this fails, the caller can read all records after `offsets`."""
+        ends = self._ends(version)
+        starts = await self._follower.topics.starts(self._topics)
+        self.offsets = {partition: starts.get(partition, 0) for partition in ends}
         for table in self._tables:
             state, partitions = version.tables[table.name], [partition for partition in ends if partition.topic == table.topic]
             offset_count = sum(ends[partition] - self.offsets[partition] for partition in partitions)

@@ -62,6 +62,7 @@ from odradek.sql.runtime.server.state import State
 from odradek.sql.runtime.server.visibility import allows
 from odradek.sql.serving.reads.bound_queries import UsedColumns
 from odradek.sql.serving.reads.clearances import Clearances
+from odradek.sql.serving.reads.current_rows import CurrentRows
 from odradek.sql.serving.reads.database_reads import DatabaseReads, TableWatch
 from odradek.sql.serving.reads.declared_source import StateScan
 from odradek.sql.serving.reads.following import Follower
@@ -117,6 +118,7 @@ class ClientQueries:
         self._services = services
         self._queries = queries
         self._tables = tables
+        self.current_rows = CurrentRows(services, queries, tables)
         self.warnings = QueryWarnings(services, queries)
         self.databases = DatabaseReads(services, queries, catalogs, self._find_used)
         self.fresh = FreshReads(services, queries, catalogs, self.databases)
@@ -466,7 +468,7 @@ class ClientQueries:
             return await self._streaming_query(query, settings, reads, is_bounded=False)
         await reads.read(source.topic)
         query_id = f"transient_{source.name}_{random.getrandbits(_ID_BITS)}"
-        arguments = self._services, reads.permissions, query, source, settings, self.functions(settings), query_id
+        arguments = self._services, self.current_rows, reads.permissions, query, source, settings, self.functions(settings), query_id
         return await reads.permissions.thread.run(Follower, *arguments)
 
     async def _streaming_query(self, query: Query, settings: SqlSettings, reads: Reads, *, is_bounded: bool) -> PushQuery:

@@ -22,7 +22,7 @@ from odradek.sql.errors import FormatError, LimitExceeded
 from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.language.binder import tree
 from odradek.sql.language.binder.semantics import semantics_of
-from odradek.sql.language.catalog.model import Source
+from odradek.sql.language.catalog.model import PSEUDO_COLUMNS, Source
 from odradek.sql.language.codegen.writer import failing
 from odradek.sql.language.formats.codecs import Formats
 from odradek.sql.language.formats.key_checks import AMBIGUOUS_KEYS
@@ -82,6 +82,7 @@ class FollowedRows:
         # For each column, the position of the stored column that it repeats. The source's key is stored first.
         self.selected_positions = projection.selected_positions
         used = projection.used_names([*bound.outputs, *bound.where])
+        self.uses_pseudo_columns = any(column.name in used for column in PSEUDO_COLUMNS)
         self._captured: ChangeRows | None = None
         self._tag_counts = Counter[str]()
         self._counts_until: dict[tuple[str, int], int] = {}

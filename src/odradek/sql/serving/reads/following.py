@@ -2,6 +2,7 @@
 
 If the result has the source's key, an update is the new row and a removal is a tombstone, as for any table. Otherwise a reader could not
 match them with earlier rows, so each row has a ROWWEIGHT of 1 or -1. The rows that the reader has are kept in a temporary database.
+The topic's history is no part of the result, so `current_rows` replaces a long one.
 """
 
 from __future__ import annotations
@@ -25,12 +26,16 @@ from odradek.sql.language.syntax.queries import Query, Select, SelectExpression
 from odradek.sql.language.types.schema import Column
 from odradek.sql.language.types.sql_types import INTEGER, Row
 from odradek.sql.results import Rows, Tombstone
+from odradek.sql.runtime.followed.change_feed import ChangeFeed
+from odradek.sql.runtime.followed.versions import Version
 from odradek.sql.runtime.server.cluster import as_sql_errors
 from odradek.sql.runtime.server.permissions import Permissions
 from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.settings import PUSH_STATE_BYTES, SqlSettings
+from odradek.sql.serving.reads.current_rows import HISTORY_FOR_SNAPSHOT, CurrentRows
 from odradek.sql.serving.reads.followed_rows import BATCH_ROWS, FollowedRows, open_topic
 from odradek.sql.serving.reads.ksqldb_statements import ksqldb_source
+from odradek.sql.serving.reads.published_rows import PublishedRows, become_stable
 from odradek.sql.serving.reads.push import IDLE_S, LIMIT_REACHED, QUERY_COMPLETED
 
 _WEIGHT: Final = "ROWWEIGHT"
@@ -47,6 +52,7 @@ class Follower:
     def __init__(
         self,
         services: Services,
+        current_rows: CurrentRows,
         permissions: Permissions,
         select: Select,
         source: Source,
@@ -55,6 +61,7 @@ class Follower:
         query_id: str,
     ) -> None:
         self._services, self._source, self._settings = services, source, settings
+        self._current_rows = current_rows
         self._permissions = permissions
         select, weight = _without_weight(select, source)
         self._followed = FollowedRows(select, source, permissions.formats, functions, lambda findings: self.rows.report(findings))
@@ -90,9 +97,29 @@ class Follower:
         cluster, settings = self._services.cluster, self._settings
         partitions = await cluster.existing_partitions([self._source.topic], self._permissions.sees_topic)
         self.rows.report(await cluster.table_findings([self._source], partitions))
+        # These come first, because they must not include a change after the end of the snapshot.
+        published = await self._published_rows(sorted(partitions))
+        copied = await self._current_rows.of_table(self._source, partitions, HISTORY_FOR_SNAPSHOT)
         async with open_topic(cluster.new_consumer(settings), partitions) as (consumer, _, ends):
             later: list[ConsumerRecord] = []
+            if published is not None or copied is not None:
+                consumer.pause(partitions)
             yield []
+            if published is not None:
+                for records in published.pages:
+                    await self._apply(records)
+                    yield []
+                for partition, end in zip(sorted(partitions), published.ends, strict=True):
+                    consumer.seek(partition, end)
+            if copied is not None:
+                async with aclosing(self._apply_latest_records(*copied)) as steps:
+                    async for _ in steps:
+                        yield []
+                for partition in copied.feed.offsets.keys() & partitions:
+                    consumer.seek(partition, copied.feed.offsets[partition])
+            # A spool or a version would keep its files while the query runs.
+            del published, copied
+            consumer.resume(partitions)
             while len(done := [partition for partition, offset in consumer.positions().items() if offset >= ends[partition]]) < len(ends):
                 consumer.pause(done)
                 snapshot: list[ConsumerRecord] = []
@@ -112,6 +139,21 @@ class Follower:
                 later = await consumer.get_many(BATCH_ROWS, timeout_s=IDLE_S)
                 await self._check_source()
                 await self._check_partitions(len(partitions))
+
+    async def _published_rows(self, partitions: Sequence[TopicPartition]) -> PublishedRows | None:
+        """Only the topic has the timestamps of a view's rows."""
+        if self._source.view is None or self._followed.uses_pseudo_columns:
+            return None
+        published = await self._current_rows.of_view(self._source, partitions, HISTORY_FOR_SNAPSHOT)
+        return published if published is not None and await become_stable(self._services, partitions, published.floor) else None
+
+    async def _apply_latest_records(self, feed: ChangeFeed, version: Version) -> AsyncGenerator[None, None]:
+        """Unlike the feed, the consumer outlasts an outage of the brokers, so it reads whatever is left."""
+        with suppress(ClientError, TimeoutError):
+            async with aclosing(feed.latest_records(version)) as pages:
+                async for records in pages:
+                    await self._apply(records)
+                    yield
 
     async def _check_partitions(self, count: int) -> None:
         if self._source.value_format.is_debezium and (now_s := asyncio.get_running_loop().time()) >= self._partitions_due_s:

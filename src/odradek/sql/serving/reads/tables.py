@@ -59,7 +59,7 @@ class Tables:
     def __init__(self, services: Services, queries: PersistentQueries, peers: Peers | None, snapshots: ViewSnapshots | None = None) -> None:
         self._services = services
         self._queries = queries
-        self._peers = peers
+        self.peers = peers
         self._snapshots = snapshots
 
     @property
@@ -68,7 +68,7 @@ class Tables:
 
     def within(self, snapshots: ViewSnapshots) -> Tables:
         """Return a reader for one statement. Otherwise each page or key of a view with whole transactions can be of another commit."""
-        return Tables(self._services, self._queries, self._peers, snapshots)
+        return Tables(self._services, self._queries, self.peers, snapshots)
 
     async def prepare(self, sources: Collection[str], settings: SqlSettings, *, reads_topics: bool = False) -> list[Finding]:
         """Start the queries that feed these sources if necessary, and let them catch up.
@@ -115,7 +115,7 @@ class Tables:
         if runner.view is not None and runner.has_failed:
             # Its topic has the rows of its last commit.
             return False
-        return self._peers is not None or (runner.running is not None and not runner.has_failed)
+        return self.peers is not None or (runner.running is not None and not runner.has_failed)
 
     async def local(self, source: Source) -> LocalTable | None:
         """Return None unless the query that materializes exactly this table is running."""
@@ -280,7 +280,7 @@ class Tables:
                     break
 
     async def _read(self, query: Query, partitions: frozenset[int], running: Running) -> Page:
-        peers, application_id = self._peers, running.instance.settings.application_id
+        peers, application_id = self.peers, running.instance.settings.application_id
 
         async def remote(host: HostInfo, query: Query, partitions: Collection[int]) -> Page:
             assert peers is not None

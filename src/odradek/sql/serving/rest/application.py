@@ -35,6 +35,7 @@ from odradek.sql.serving.folders.export import export_folder
 from odradek.sql.serving.folders.messages import Folder
 from odradek.sql.serving.folders.planning import plan_folder
 from odradek.sql.serving.folders.trial import with_trial
+from odradek.sql.serving.reads.row_transfers import PageRequest
 from odradek.sql.serving.rest.exchange import DELIMITED, JSON, KSQL_JSON, PROTOBUF, Disconnected, Exchange, decoded
 from odradek.sql.serving.rest.http_errors import BAD_REQUEST, COMMAND_TIMEOUT, QUERY_ENDPOINT, error_json, refusal
 from odradek.sql.serving.rest.inserts import insert_stream
@@ -114,6 +115,7 @@ class Application:
                 ("GET", "/clusterStatus"): (Need.READ, self._cluster_status),
                 ("GET", "/is_valid_property"): (Need.READ, self._is_valid_property),
                 ("POST", "/internal/read"): (Need.OWN_CHECK, self._read_for_peer),
+                ("POST", "/internal/view-rows"): (Need.OWN_CHECK, self._view_rows_for_peer),
                 ("POST", "/internal/commits"): (Need.OWN_CHECK, self._commits_for_peer),
                 ("POST", "/internal/statuses"): (Need.OWN_CHECK, self._statuses_for_peer),
                 ("POST", "/internal/view-usage"): (Need.OWN_CHECK, self._view_usage_for_peer),
@@ -390,6 +392,10 @@ class Application:
 
     async def _read_for_peer(self, exchange: Exchange) -> object:
         return msgspec.json.encode(await self._engine.tables.read_for_peer(await exchange.body(TableRead)))
+
+    async def _view_rows_for_peer(self, exchange: Exchange) -> object:
+        transfers = self._engine.client_queries.current_rows.transfers
+        return msgspec.json.encode(await transfers.next_page(await exchange.body(PageRequest)))
 
     async def _commits_for_peer(self, exchange: Exchange) -> object:
         request = await exchange.body(_QueryId)

@@ -145,6 +145,7 @@ class Engine:
                 await self._create_log_stream()
             stack.callback(services.copies.clear)
             await stack.enter_async_context(repeating(self._sweep_copies, _COPIES_SWEEP_S))
+            stack.push_async_callback(self.client_queries.current_rows.transfers.close)
             stack.push_async_callback(self.client_queries.fresh.close)
             stack.push_async_callback(self.client_queries.warnings.close)
             stack.callback(services.activity.stop_all)

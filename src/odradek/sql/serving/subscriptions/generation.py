@@ -6,13 +6,10 @@ from collections.abc import Sequence
 from hashlib import blake2b
 from typing import NamedTuple
 
-from odradek.client import TopicPartition
-from odradek.client.consumer.partition_reader import PartitionReader
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.types.schema import Column, Schema
-from odradek.sql.runtime.server.services import Services
+from odradek.sql.serving.reads.current_rows import catch_up_with_commands
 from odradek.sql.serving.sessions.engine import Engine
-from odradek.sql.serving.subscriptions.position import Offsets
 
 
 class Generation(NamedTuple):
@@ -59,15 +56,3 @@ async def confirmed_generation(engine: Engine, source: Source) -> Generation | N
         await catalog.catch_up()
         await catalog.declare_tables()
     return current_generation(engine, source.name)
-
-
-async def catch_up_with_commands(services: Services) -> None:
-    """`CommandLog.catch_up` sends its request on its reader's connection, where a long poll would delay each batch."""
-    (end,) = await stable_ends(services, [TopicPartition(services.commands.topic, 0)])
-    await services.commands.reached(end)
-
-
-async def stable_ends(services: Services, partitions: Sequence[TopicPartition]) -> Offsets:
-    """The current last stable offsets. Raises ClientError."""
-    ends = await PartitionReader(services.cluster.admin.requester, services.cluster.timeout_s).ends(partitions)
-    return tuple(ends[partition] for partition in partitions)

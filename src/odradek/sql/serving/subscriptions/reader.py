@@ -31,17 +31,17 @@ from odradek.sql.runtime.followed.change_feed import HistoryLimit
 from odradek.sql.runtime.followed.table_log import HistoryLost
 from odradek.sql.runtime.server.cluster import as_sql_errors
 from odradek.sql.runtime.server.settings import PUSH_STATE_BYTES
+from odradek.sql.serving.reads.current_rows import HISTORY_FOR_SNAPSHOT
 from odradek.sql.serving.reads.followed_rows import FollowedRows, open_topic
 from odradek.sql.serving.reads.following import PARTITIONS_CHECK_S
+from odradek.sql.serving.reads.published_rows import stable_ends
 from odradek.sql.serving.reads.push import IDLE_S
 from odradek.sql.serving.reads.statement_tables import unstorable_finding
 from odradek.sql.serving.sessions.engine import Engine
 from odradek.sql.serving.subscriptions.change_log import ChangeLog, Point
-from odradek.sql.serving.subscriptions.generation import Generation, confirmed_generation, current_generation, stable_ends
+from odradek.sql.serving.subscriptions.generation import Generation, confirmed_generation, current_generation
 from odradek.sql.serving.subscriptions.position import Offsets, Position
-from odradek.sql.serving.subscriptions.published_rows import published_rows
 from odradek.sql.serving.subscriptions.staged_changes import ChangeDecoder, StagedChanges
-from odradek.sql.serving.subscriptions.stored_rows import stored_rows
 from odradek.sql.serving.subscriptions.table_commits import TableCommits
 from odradek.sql.serving.subscriptions.topic_commits import TopicCommits
 from odradek.sql.user_threads import thread_of
@@ -54,7 +54,6 @@ STANDARD_DIALECT: Final = ((DIALECT_SETTING, "standard"),)
 _READING: Final[dict[str, object]] = {"isolation.level": "read_committed"}
 _UNREADY_POLL_S: Final = 0.1
 # A reader skips a longer history. A subscriber whose position is in that history then gets a snapshot.
-HISTORY_FOR_SNAPSHOT: Final = HistoryLimit(spare_offsets=1_000, offsets_per_row=2)
 HISTORY_FOR_RESUMING: Final = HistoryLimit(spare_offsets=100_000, offsets_per_row=10)
 
 
@@ -197,7 +196,7 @@ class SharedReader:
         topic_id = (await cluster.topic_ids([source.topic])).get(source.topic, "")
         self._fingerprint = self.generation.fingerprint(topic_id, self.columns)
         bytes_max = self._services.settings[PUSH_STATE_BYTES]
-        async with self._open_commits(topic_id) as self._commits:
+        async with self._open_commits() as self._commits:
             with rows.storage(bytes_max) as database, closing(ChangeLog(database, bytes_max)) as self.log:
                 try:
                     await self._publish_commits(self._commits, StagedChanges(database), self.log)
@@ -206,7 +205,7 @@ class SharedReader:
                     self.has_ended = True
 
     @asynccontextmanager
-    async def _open_commits(self, topic_id: str) -> AsyncIterator[TableCommits | TopicCommits]:
+    async def _open_commits(self) -> AsyncIterator[TableCommits | TopicCommits]:
         services, source = self._services, self._source
         decoder, findings = ChangeDecoder(self._rows, self._row_json, thread_of("subscriptions")), []
         limit = HISTORY_FOR_RESUMING if self._is_for_resuming else HISTORY_FOR_SNAPSHOT
@@ -218,9 +217,7 @@ class SharedReader:
                 return
             findings.append(unstorable_finding(source.name))
         is_view = source.view is not None
-        published = await published_rows(self._engine, source, topic_id, self._partitions, limit) if is_view else None
-        if is_view and published is None:
-            published = await stored_rows(self._engine, self.generation, self._partitions, limit)
+        published = await self._engine.client_queries.current_rows.of_view(source, self._partitions, limit) if is_view else None
         async with open_topic(services.cluster.new_consumer(extra=_READING), self._partitions) as topic:
             skips_replaced = is_view and not self._is_for_resuming and sum(topic.ends.values()) > limit.spare_offsets
             yield TopicCommits(services.cluster, topic, decoder, findings, published, skips_replaced=skips_replaced)

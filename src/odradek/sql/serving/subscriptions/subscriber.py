@@ -17,12 +17,13 @@ from odradek.sql.runtime.running.visible_commits import await_local_commits
 from odradek.sql.runtime.server.cluster import as_sql_errors
 from odradek.sql.runtime.server.permissions import Reads
 from odradek.sql.runtime.server.settings import ALLOW_INCOMPLETE
+from odradek.sql.serving.reads.current_rows import catch_up_with_commands
 from odradek.sql.serving.reads.read_check import ReadCheck
 from odradek.sql.serving.sessions.engine import Engine
 from odradek.sql.serving.sessions.session import EngineSession
 from odradek.sql.serving.subscriptions.change_log import Page, Point, PointExpired
 from odradek.sql.serving.subscriptions.events import EventWriter
-from odradek.sql.serving.subscriptions.generation import Generation, catch_up_with_commands, confirmed_generation, current_generation
+from odradek.sql.serving.subscriptions.generation import Generation, confirmed_generation, current_generation
 from odradek.sql.serving.subscriptions.position import Position, has_reached
 from odradek.sql.serving.subscriptions.reader import STANDARD_DIALECT, ReaderEnded, SharedReader
 from odradek.sql.serving.subscriptions.readers import Readers

@@ -12,10 +12,10 @@ from odradek.sql.faults import Finding
 from odradek.sql.runtime.followed.table_log import HistoryLost
 from odradek.sql.runtime.server.cluster import Cluster
 from odradek.sql.serving.reads.followed_rows import BATCH_ROWS, OpenTopic
+from odradek.sql.serving.reads.published_rows import PublishedRows
 from odradek.sql.serving.reads.push import IDLE_S
 from odradek.sql.serving.subscriptions.commits import FetchedOffsets, KafkaCommits
 from odradek.sql.serving.subscriptions.position import Offsets, has_reached
-from odradek.sql.serving.subscriptions.published_rows import PublishedRows
 from odradek.sql.serving.subscriptions.staged_changes import ChangeDecoder, StagedChange
 
 # A marker alone does not end a poll, so an open commit is polled for.

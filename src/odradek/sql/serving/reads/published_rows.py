@@ -8,20 +8,20 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from odradek.base.errors import OdradekError
 from odradek.client import ConsumerRecord, TopicPartition
+from odradek.client.consumer.partition_reader import PartitionReader
 from odradek.sql.engines.columnar.differences import difference
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.runtime.circuits.threads import Cancellation
-from odradek.sql.runtime.circuits.view_records import RecordEncoder, Records
+from odradek.sql.runtime.circuits.view_records import RecordEncoder, Records, Spool
 from odradek.sql.runtime.followed.change_feed import HistoryLimit
 from odradek.sql.runtime.running.circuit_runner import CircuitRunner
-from odradek.sql.serving.sessions.engine import Engine
-from odradek.sql.serving.subscriptions.generation import stable_ends
-from odradek.sql.serving.subscriptions.position import Offsets, has_reached
+from odradek.sql.runtime.running.persistent import PersistentQueries
+from odradek.sql.runtime.server.services import Services
 
 # The brokers write a transaction's markers after they have confirmed its commit.
 _MARKER_WAITS_S: Final = (0.0, 0.01, 0.05, 0.2, 1.0)
@@ -31,17 +31,16 @@ class PublishedRows(NamedTuple):
     """The records replace those before `ends`. They are the rows of a commit only together with the records up to `floor`."""
 
     pages: Iterator[list[ConsumerRecord]]
-    ends: Offsets
-    floor: Offsets
+    ends: tuple[int, ...]
+    floor: tuple[int, ...]
 
 
 async def published_rows(
-    engine: Engine, view: Source, topic_id: str, partitions: Sequence[TopicPartition], limit: HistoryLimit
+    services: Services, queries: PersistentQueries, view: Source, topic_id: str, partitions: Sequence[TopicPartition], limit: HistoryLimit
 ) -> PublishedRows | None:
     """Return None if this server does not publish the view, or if the topic is within `limit`. Raises ClientError."""
-    services = engine.services
     query = services.state.catalog.materializing(view.name)
-    runner = None if query is None else engine.queries.runners.get(query.id)
+    runner = None if query is None else queries.runners.get(query.id)
     if not isinstance(runner, CircuitRunner) or not runner.publication.is_elected:
         return None
     output, deployment = runner.view_output, runner.deployment
@@ -67,16 +66,30 @@ async def published_rows(
         return None
     finally:
         cancellation.cancel()
-    for wait_s in () if records.omitted else _MARKER_WAITS_S:
+    if records.omitted or not await become_stable(services, partitions, ends):
+        return None
+    return PublishedRows(pages_of(view.topic, records.spools), ends, ends)
+
+
+async def stable_ends(services: Services, partitions: Sequence[TopicPartition]) -> tuple[int, ...]:
+    """The current last stable offsets. Raises ClientError."""
+    ends = await PartitionReader(services.cluster.admin.requester, services.cluster.timeout_s).ends(partitions)
+    return tuple(ends[partition] for partition in partitions)
+
+
+async def become_stable(services: Services, partitions: Sequence[TopicPartition], offsets: Sequence[int]) -> bool:
+    """Whether the last stable offsets reach these within about a second. Raises ClientError."""
+    for wait_s in _MARKER_WAITS_S:
         await asyncio.sleep(wait_s)
-        if has_reached(await stable_ends(services, partitions), ends):
-            return PublishedRows(pages_of(view.topic, records), ends, ends)
-    return None
+        ends = await stable_ends(services, partitions)
+        if all(end >= offset for end, offset in zip(ends, offsets, strict=True)):
+            return True
+    return False
 
 
-def pages_of(topic: str, records: Records) -> Iterator[list[ConsumerRecord]]:
+def pages_of(topic: str, spools: Iterable[Spool]) -> Iterator[list[ConsumerRecord]]:
     next_offsets = Counter[int]()
-    for spool in records.spools:
+    for spool in spools:
         for encoded in spool.pages():
             page = []
             for key, value, partition in encoded:

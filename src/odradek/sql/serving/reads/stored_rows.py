@@ -28,10 +28,9 @@ from odradek.sql.runtime.circuits.view_records import RecordEncoder, Records, Sp
 from odradek.sql.runtime.ddl.view_query import view_plan_of
 from odradek.sql.runtime.followed.change_feed import HistoryLimit
 from odradek.sql.runtime.server.cluster import Cluster
+from odradek.sql.runtime.server.services import Services
 from odradek.sql.serving.reads.local_table import LocalTable
-from odradek.sql.serving.sessions.engine import Engine
-from odradek.sql.serving.subscriptions.generation import Generation, stable_ends
-from odradek.sql.serving.subscriptions.published_rows import PublishedRows, pages_of
+from odradek.sql.serving.reads.published_rows import PublishedRows, pages_of, stable_ends
 from odradek.streams.errors import StoreError
 from odradek.streams.query.store_follower import PAGE_ENTRIES
 from odradek.streams.runtime.offset_metadata import CHANGELOG_END_PREFIX, decode_offset_metadata
@@ -43,31 +42,27 @@ _POLL_S: Final = 0.01
 
 
 async def stored_rows(
-    engine: Engine, generation: Generation, partitions: Sequence[TopicPartition], limit: HistoryLimit
+    services: Services, table: LocalTable, view: Source, partitions: Sequence[TopicPartition], limit: HistoryLimit
 ) -> PublishedRows | None:
-    """Return None if the topic is within `limit`, or unless this server runs all tasks of the view. Raises ClientError."""
-    starts = await stable_ends(engine.services, partitions)
+    """`table` must have all tasks of the view. Return None if the topic is within `limit`. Raises ClientError."""
+    starts = await stable_ends(services, partitions)
     if not limit.is_exceeded(sum(starts), 0):
         return None
     try:
-        records = await _current_records(engine, generation, sum(starts), len(partitions), limit)
+        records = await _current_records(services, table, view, sum(starts), len(partitions), limit)
     except (OdradekError, TimeoutError):
         # The topic has the same rows.
         return None
     if records is None or any(count > starts[partition] for partition, count in records.counts.items()):
         return None
     # The stores can show a commit whose markers are not in the topic yet, so the last stable offsets would be too early.
-    ends = await engine.services.cluster.end_offsets(partitions)
-    return PublishedRows(pages_of(generation.source.topic, records), starts, tuple(ends[partition] for partition in partitions))
+    ends = await services.cluster.end_offsets(partitions)
+    return PublishedRows(pages_of(view.topic, records.spools), starts, tuple(ends[partition] for partition in partitions))
 
 
 async def _current_records(
-    engine: Engine, generation: Generation, offset_count: int, partition_count: int, limit: HistoryLimit
+    services: Services, table: LocalTable, view: Source, offset_count: int, partition_count: int, limit: HistoryLimit
 ) -> Records | None:
-    services = engine.services
-    table = await engine.tables.local(generation.source)
-    if table is None or table.instance.settings.application_id != generation.application_id or not table.partitions():
-        return None
     stores = _Stores(table)
     await stores.catch_up(services.cluster)
     row_count = 0
@@ -76,7 +71,7 @@ async def _current_records(
             row_count += len(page)
             if not limit.is_exceeded(offset_count, row_count):
                 return None
-    encoder = await asyncio.to_thread(_encoder, engine, generation.source)
+    encoder = await asyncio.to_thread(_encoder, services, view)
     spool, omitted, shape = Spool(partition_count), Counter[str](), TopicShape(partition_count, sys.maxsize)
 
     def encode(entries: Sequence[tuple[bytes, bytes]]) -> None:
@@ -89,9 +84,8 @@ async def _current_records(
     return None if omitted else Records([spool], omitted)
 
 
-def _encoder(engine: Engine, view: Source) -> RecordEncoder:
+def _encoder(services: Services, view: Source) -> RecordEncoder:
     """It has the permissions of the view's owner at the registry, as the view's own writer does."""
-    services = engine.services
     state = services.state
     query = state.catalog.materializing(view.name)
     if query is None or state.catalog.sources[view.name] != view:
