@@ -262,6 +262,34 @@ def test_committed_offsets_of_an_earlier_release_shrink_and_are_all_there_after_
     )
 
 
+def test_coordinator_has_as_much_to_load_after_ten_times_the_commits() -> None:
+    partition_count, first_count = 10, 120
+
+    async def commit(node: SickNode, offset: int) -> bool:
+        partitions = [OffsetCommitRequestPartition(index, offset, committed_metadata="x" * 4000) for index in range(partition_count)]
+        request = OffsetCommitRequest(group_id="a", topics=[OffsetCommitRequestTopic(name="orders", partitions=partitions)])
+        return (await node.ask(request, OffsetCommitResponse, 8)).topics[0].partitions[0].error_code == ErrorCode.NONE
+
+    async def scenario(node: SickNode) -> None:
+        await node.create("orders", partition_count)
+        await node.ask(FindCoordinatorRequest(key_type=0, coordinator_keys=["a"]), FindCoordinatorResponse, 4)
+        await node.until(lambda: commit(node, 0))
+        sizes = []
+        for offset in range(10 * first_count):
+            assert await commit(node, offset)
+            if offset % 5 == 0:
+                await asyncio.sleep(1)
+                sizes.append(await size_of(node, "__consumer_offsets"))
+        assert max(sizes) <= 1.5 * max(sizes[: first_count // 5])
+
+        await node.crash_and_start(CrashKind.PROCESS)
+        await asyncio.sleep(5)
+        response = await node.ask(OffsetFetchRequest(groups=[OffsetFetchRequestGroup(group_id="a", topics=None)]), OffsetFetchResponse, 8)
+        assert [found.committed_offset for found in response.groups[0].topics[0].partitions] == [offset] * partition_count
+
+    run_scenario(scenario, offsets_topic_num_partitions="1", log_cleaner_backoff_ms="1000")
+
+
 def test_retention_that_is_due_during_a_cleaning_runs_after_it(monkeypatch: pytest.MonkeyPatch) -> None:
     """The cleaner must not lose its segments, which looks like a failed disk, and retention must not be skipped."""
     cleanings_count = 0

@@ -29,6 +29,7 @@ from odradek.broker.logs.cleaner_peers import CleanerPeers
 from odradek.broker.logs.cleaner_progress import Progress
 from odradek.broker.logs.cleaner_space import SpaceWait, is_out_of_space, next_wait, usable_bytes_of
 from odradek.broker.logs.cleaner_thread import in_thread
+from odradek.broker.logs.coordinator_segments import roll_if_mostly_history
 from odradek.broker.logs.leases import POLL_INTERVAL_S, wait_for_grant
 from odradek.config.broker.log_settings import (
     LOG_CLEANER_BACKOFF_MS,
@@ -208,6 +209,7 @@ class LogCleaner:
                 continue
             try:
                 roll_if_overdue(held, now_ms)
+                roll_if_mostly_history(held)
                 expiry = self._expiry_of(held)
                 expiry.mark_dirty_if_due(now_ms)
                 # The active segment is never cleaned, and most partitions of the internal topics have no other.
