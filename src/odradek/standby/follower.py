@@ -28,12 +28,12 @@ from odradek.metadata.standby_offsets import (
     stored_point,
 )
 from odradek.metadata.standby_state import StandbyState, standby_state, standby_values, value_record
-from odradek.standby import followed_metadata, rejoin, trimming
+from odradek.standby import followed_metadata, foreign_records, rejoin, trimming
 from odradek.standby.candidates import Candidate, Candidates
 from odradek.standby.followed_metadata import OwnCluster
 from odradek.standby.later_point import LaterCandidates
 from odradek.standby.point_differences import PointDifferences
-from odradek.standby.progress import AHEAD, COPYING, LOST, BrokerSettings, Progress
+from odradek.standby.progress import AHEAD, COPYING, FOREIGN, LOST, BrokerSettings, Progress
 from odradek.standby.snapshot import PartitionKey, Snapshot, copied_partitions, copied_topics, partition_names
 
 # The state is one string in a metadata record.
@@ -188,9 +188,11 @@ class Follower:
         self._candidates.drop_disrupted(progress)
         if ahead := progress.keys_in(AHEAD):
             return halting_records(image, _lost_by_primary(image, ahead))
+        if foreign := progress.keys_in(FOREIGN):
+            return foreign_records.halting_records_for(image, foreign)
         if state.is_saving:
             return self._records_after_saving(image, state, progress)
-        if state.has_point and (lost := progress.keys_in(LOST)):
+        if lost := progress.keys_in(LOST):
             return self._starting_again(image, lost)
         if progress.with_gaps and (with_gaps := progress.with_gaps.difference(rejoin.being_cleared(image))):
             return self._starting_again(image, sorted(with_gaps))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple, final
 
@@ -11,6 +11,7 @@ from odradek.metadata.image import MetadataImage
 from odradek.metadata.standby_offsets import PartitionPoint
 from odradek.metadata.topics import TopicsImage
 from odradek.protocol.standby import Json
+from odradek.standby.log_comparison import Gap
 from odradek.standby.snapshot import PartitionKey, copied_partitions
 
 # The conditions of a replica. Nothing is known yet about whether the log is a prefix of the primary's.
@@ -18,7 +19,12 @@ UNVERIFIED: Final = "unverified"
 COPYING: Final = "copying"
 # The primary lacks records of the point.
 AHEAD: Final = "ahead"
-# This cluster has lost records of the point, and the primary has since compacted or deleted them.
+# The log has records that the primary never had (`standby/foreign_records.py`).
+FOREIGN: Final = "foreign"
+# The leader has not searched its log for records in the primary's gaps yet (`standby/log_comparison.py`).
+CHECKING: Final = "checking"
+# The log has to be copied again. This cluster has lost records of the point that the primary has since compacted or deleted.
+# Or it has no point, and has saved the records that the primary lacks.
 LOST: Final = "lost"
 # The records after the fork, or after a promotion's point, are in a file, or there are none.
 SAVED: Final = "saved"
@@ -56,7 +62,7 @@ class ReplicaProgress(NamedTuple):
             return False
         if point.is_empty or (recorded is not None and (recorded.end, recorded.epoch) == (point.end, point.epoch)):
             return True
-        return self.replicated_offset >= point.end and self.has_history_of(point)
+        return self.condition == COPYING and self.replicated_offset >= point.end and self.has_history_of(point)
 
 
 class BrokerSettings(NamedTuple):
@@ -109,6 +115,12 @@ class Progress:
 
     def keys_in(self, condition: str) -> list[PartitionKey]:
         return [key for key, progress in self.leaders.items() if progress.condition == condition]
+
+    def unchecked(self, image: MetadataImage, gaps: Iterable[Gap]) -> list[PartitionKey]:
+        """The partitions that may have records in these gaps, which the queries for these reports have named."""
+        keys = {gap.key for gap in gaps}
+        existing = sorted(keys & copied_partitions(image).keys()) if keys else []
+        return [key for key in existing if key not in self.leaders or self.leaders[key].condition not in (UNVERIFIED, COPYING, CLEARED)]
 
     def silent(self, image: MetadataImage) -> list[PartitionKey]:
         """The partitions without a report from their leader."""

@@ -25,6 +25,7 @@ from odradek.metadata.standby_state import is_local_topic, value_record
 from odradek.metadata.topics import TopicImage
 from odradek.protocol.internal_records.metadata import ConfigRecord
 from odradek.protocol.standby import Json
+from odradek.standby.log_comparison import Gap, decode_gaps
 
 PartitionKey = tuple[Uuid, int]
 
@@ -148,6 +149,8 @@ class Snapshot:
     # The addresses of the primary's other standbys by cluster id, and the one for which it has stopped its writes.
     siblings: Mapping[str, str] = field(default_factory=dict)
     successor_id: str = ""
+    # What power losses have taken from the middle of the primary's logs.
+    gaps: frozenset[Gap] = frozenset()
 
     @property
     def offsets(self) -> PointOffsets:
@@ -176,4 +179,5 @@ class Snapshot:
             offline=frozenset((Uuid(bytes.fromhex(topic_id)), index) for topic_id, index in data.get("offline", ())),
             siblings=data.get("siblings", {}),
             successor_id=data.get("successor_id", ""),
+            gaps=decode_gaps(data.get("gaps", ())),
         )

@@ -1,21 +1,31 @@
 """A standby that was started with a release that has no standbys."""
 
+import asyncio
+
+import pytest
+
 from odradek.broker import standby_switch
+from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.protocol import standby
-from tests.broker.standby.pair import ORDERS, Pair, promote, restart, values_in, write
+from tests.broker.standby.pair import ORDERS, Pair, numbered, promote, restart, values_in, write
+from tests.simulator.standby.checks import check_equal
 
 
 async def run_with_earlier_release(pair, monkeypatch, values):
+    await write_with_earlier_release(pair, monkeypatch, values)
+    await pair.west.start()
+    await write(pair.east, "b")
+
+
+async def write_with_earlier_release(pair, monkeypatch, values):
     with monkeypatch.context() as patch:
         patch.setattr(standby_switch, "has_standby_state", lambda _: False)
         await restart(pair.west, {"odradek.standby.of": ""})
         # An idempotent producer would get an id that the copied log already has.
         async with pair.west.producer({"enable.idempotence": False}) as producer:
             for value in values:
-                await producer.send(ORDERS.topic, value)
+                await producer.send(ORDERS.topic, value, key="foreign")
         await pair.west.stop()
-    await pair.west.start()
-    await write(pair.east, "b")
 
 
 def test_standby_that_accepted_no_writes_follows_again(monkeypatch):
@@ -68,6 +78,55 @@ def test_halted_standby_can_still_return_to_its_point(monkeypatch):
         await promote(pair.west, force=True)
 
         assert await values_in(pair.west) == ["a"]
+        assert await pair.west.saved_values() == {ORDERS: {"foreign"}}
+
+    pair.run(scenario)
+
+
+@pytest.mark.parametrize(("count_before", "count_after"), [(0, 1), (0, 2), (0, 5), (3, 2)])
+def test_standby_halts_if_the_primary_has_reached_the_same_epoch(monkeypatch, count_before, count_after):
+    pair = Pair()
+
+    async def scenario():
+        await pair.start()
+        await write(pair.east, "a")
+        await pair.west.catch_up()
+        await write_with_earlier_release(pair, monkeypatch, ["foreign0", "foreign1"])
+        await write(pair.east, *numbered("b", count_before))
+        await restart(pair.east, {})
+        await write(pair.east, *numbered("c", count_after))
+
+        await pair.west.start()
+        status = await pair.west.until("halt", lambda status: status.is_halted)
+        assert "records of orders-0 that the primary never had" in status.problem
+        assert await values_in(pair.west) == ["a"]
+
+        await pair.west.follow(pair.east)
+        await pair.west.catch_up()
+        await check_equal(pair.east, pair.west)
+        assert await pair.west.saved_values() == {ORDERS: {"foreign0", "foreign1"}}
+
+    pair.run(scenario)
+
+
+def test_own_records_are_saved_and_removed_if_the_primary_has_compacted_their_offsets(monkeypatch):
+    pair = Pair()
+    compacted = {"cleanup.policy": "compact", "internal.segment.bytes": 1024, "min.cleanable.dirty.ratio": 0.01}
+
+    async def scenario():
+        await pair.start(orders=NewTopic(1, settings=compacted))
+        await write(pair.east, "a")
+        await pair.west.catch_up()
+        await write_with_earlier_release(pair, monkeypatch, ["foreign"])
+        await restart(pair.east, {})
+        await write(pair.east, *numbered("b", 40))
+        while "b0" in await values_in(pair.east):
+            await asyncio.sleep(1)
+
+        await pair.west.start()
+        await pair.west.catch_up()
+
+        await check_equal(pair.east, pair.west)
         assert await pair.west.saved_values() == {ORDERS: {"foreign"}}
 
     pair.run(scenario)

@@ -181,13 +181,13 @@ async def _check_in_files(
 
 
 async def check_lost_by_primary_saved(
-    follower: Region, before: Mapping[TopicPartition, Sequence[StoredRecord]], ends: Mapping[TopicPartition, int]
+    follower: Region, before: Mapping[TopicPartition, Sequence[StoredRecord]], after: Mapping[TopicPartition, Sequence[StoredRecord]]
 ) -> None:
-    """`before` are the records that the standby had when its primary lost those from `ends` on."""
+    """`before` are the records that the standby had when its primary lost power, and `after` those that the primary has kept."""
     saved = await follower.saved_records()
     for partition, records in before.items():
         latest = {record.key: record for record in records}.values() if partition == STATE else records
-        lost = [record for record in latest if record.offset >= ends[partition] and record.value is not None]
+        lost = [record for record in latest if record not in after[partition] and record.value is not None]
         if missing := [record for record in lost if record not in saved.get(partition, ())]:
             raise BrokenPromise(LOST_SAVED, f"no file of {follower.name} has {missing} of {partition}")
 
@@ -220,9 +220,6 @@ async def check_equal(primary: Region, follower: Region) -> None:
         raise BrokenPromise(SAME_CONTENTS, f"the topics differ: {described}")
     for name, (_, partitions_count, configs) in described[0].items():
         for partition in (TopicPartition(name, index) for index in range(partitions_count)):
-            if primary.has_accepted_gap(partition):
-                await _check_has_more(primary, follower, partition)
-                continue
             is_compacted = configs.get("cleanup.policy") == "compact"
             found = await _contents_of_both(primary, follower, partition, is_compacted=is_compacted)
             for _ in range(CATCH_UPS_MAX if name.startswith("__") else 0):
@@ -234,14 +231,6 @@ async def check_equal(primary: Region, follower: Region) -> None:
                     SAME_CONTENTS,
                     f"{partition} has {_only_in(*found)} only on the primary, and {_only_in(*found[::-1])} only on the standby",
                 )
-
-
-async def _check_has_more(primary: Region, follower: Region, partition: TopicPartition) -> None:
-    """The primary has lost records from the middle of this log in a power loss, and the standby may still have them."""
-    found = [await region.records_on_disk(partition) for region in (primary, follower)]
-    # Compaction and tiering can have removed the earlier ones from the standby's disk.
-    if found[0] and found[0][-1].value is not None and found[0][-1] not in found[1]:
-        raise BrokenPromise(SAME_CONTENTS, f"{partition} has {found[0][-1]} only on the primary")
 
 
 async def _contents_of_both(primary: Region, follower: Region, partition: TopicPartition, *, is_compacted: bool) -> list[Sequence[object]]:

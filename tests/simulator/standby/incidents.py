@@ -27,7 +27,7 @@ from tests.simulator.standby import checks
 from tests.simulator.standby.faults import Faults
 from tests.simulator.standby.region import PAUSE_S, Region
 from tests.simulator.standby.shared_settings import add_link_user, administer, link_settings, link_user
-from tests.simulator.standby.workload import ORDERS, STATE, create_all
+from tests.simulator.standby.workload import ORDERS, PARTITIONS, STATE, create_all
 
 RESERVE_BYTES: Final = 200_000
 BULK: Final = TopicPartition("bulk", 0)
@@ -139,14 +139,15 @@ class Incidents:
         await primary.nodes[0].crash(CrashKind.POWER)
         await primary.start()
         started_ms = self._world.around.clock.now_ms()
-        ends = {partition: (await primary.ends(partition))[2] for partition in partitions}
+        after = {partition: await primary.read(partition) for partition in partitions}
+        self._counts["gaps in a followed primary"] += any(map(primary.has_accepted_gap, PARTITIONS))
         for follower in followers:
             status = await follower.until("halt or continue", lambda status: status.is_halted or (status.point_ms or 0) > started_ms)
             if status.is_halted:
                 self._counts["halts after the primary lost power"] += 1
                 await follower.follow(primary, settings)
             await follower.catch_up()
-            await checks.check_lost_by_primary_saved(follower, before, ends)
+            await checks.check_lost_by_primary_saved(follower, before, after)
             await checks.check_equal(primary, follower)
         self._counts["power losses of a followed single node"] += 1
 

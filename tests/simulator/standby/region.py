@@ -317,7 +317,8 @@ class Region:
                 records += [record for record in _records_in(result.records or b"") if record.offset in committed]
                 if found.next_position >= end_offset:
                     return records
-                if found.next_position == offset and result.last_stable_offset >= end_offset and self._is_compacted(partition):
+                may_end_early = self._is_compacted(partition) or self.has_accepted_gap(partition)
+                if found.next_position == offset and result.last_stable_offset >= end_offset and may_end_early:
                     # Its last records are gone, which the checks will notice.
                     return records
                 if found.next_position == offset:

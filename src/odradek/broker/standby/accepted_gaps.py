@@ -1,46 +1,97 @@
-"""Remembers the logs that a primary has continued with a gap, so that they are copied again when it becomes a standby.
+"""Remembers the logs that a primary has continued with a gap, because their leader epochs do not show it.
 
 A power loss can drop the end of one segment and keep the next. Suppose the primary loses the offsets 30 to 40 in that way, and its standby
-takes over with all records up to 42. The leader epochs of both logs still match, so a rejoin would keep the gap, and a failback would lose
-those records. A marker file in the log's directory prevents that. It lasts until the log is emptied.
+has all records up to 42. A marker file in the log's directory then has the line `30 41`, until the log is emptied.
+
+The snapshots name that gap, so the standby halts (`standby/log_comparison.py`). If the standby has taken over instead, the rejoin copies
+the marked log again. Otherwise a failback would lose those records.
 """
 
 from __future__ import annotations
 
+import logging
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator
+from functools import partial
+from itertools import pairwise
 from typing import Final, final
 
-from odradek.base.errors import StorageFailure
+from odradek.base.errors import CorruptRecords, StorageFailure
 from odradek.broker.replicas.partition import Partition
-from odradek.broker.standby.parts import StandbyParts
+from odradek.broker.standby.batch_lookup import LOG_ERRORS, first_local_batch, has_records_in
+from odradek.broker.standby.parts import StandbyParts, reason_of
+from odradek.standby.log_comparison import Gap
+from odradek.storage.log.log import Log
+
+log = logging.getLogger("odradek.broker.standby")
 
 MARKER: Final = "odradek-accepted-gap"
+
+# The first offset and the exclusive end offset of a gap.
+_Range = tuple[int, int]
 
 
 @final
 class AcceptedGaps:
-    """The methods that use the disk raise StorageFailure."""
+    """The methods that change the disk raise StorageFailure."""
 
     def __init__(self, parts: StandbyParts) -> None:
         self._parts = parts
-        self._marked: set[Partition] = set()
+        self._marked: dict[Partition, set[_Range]] = {}
+        # The state of the log in which each gap was last checked, and whether the log had the gap.
+        self._checked: dict[Gap, tuple[tuple[int, bool], bool]] = {}
 
     @property
     def copies(self) -> list[Partition]:
         """The marked replicas of a standby."""
-        self._marked = {marked for marked in self._marked if self._parts.partitions.by_id(marked.topic_id, marked.index) is marked}
+        self._forget_removed()
         return sorted((marked for marked in self._marked if marked.is_copy), key=lambda marked: (marked.topic, marked.index))
+
+    @property
+    def marked(self) -> frozenset[Gap]:
+        """The gaps that this broker has accepted. Another broker may lead those partitions now."""
+        self._forget_removed()
+        return frozenset(
+            Gap(marked.topic_id, marked.index, first, end, marked.log.leader_epochs.epoch_for_offset(first - 1))
+            for marked, ranges in self._marked.items()
+            for first, end in ranges
+        )
+
+    def _forget_removed(self) -> None:
+        by_id = self._parts.partitions.by_id
+        self._marked = {marked: ranges for marked, ranges in self._marked.items() if by_id(marked.topic_id, marked.index) is marked}
+
+    async def confirm(self, gaps: Iterable[Gap]) -> list[Gap]:
+        """Those of `gaps` that are in a log which this broker leads. Another replica, or the remote store, may have kept the records."""
+        checked = {}
+        for gap in sorted(gaps):
+            partition = self._parts.partitions.by_id(*gap.key)
+            if partition is None or not partition.is_leader or partition.log.log_end_offset < gap.end_offset:
+                continue
+            state = (partition.leader_epoch, partition.log.local_log_start_offset > gap.first_offset)
+            known = self._checked.get(gap)
+            try:
+                is_known = known is not None and known[0] == state
+                checked[gap] = known if known and is_known else (state, not await has_records_in(self._parts, partition, gap))
+            except LOG_ERRORS as error:
+                log.debug("a gap was not checked", extra={"partition": str(partition.topic_partition), "reason": reason_of(error)})
+        self._checked = checked
+        return [gap for gap, (_, is_confirmed) in checked.items() if is_confirmed]
 
     def before_registration(self, partition: Partition, leader_id: int) -> None:
         """Only a leader of a primary keeps a gap. Any other replica truncates its log there."""
-        filesystem = self._parts.logs.filesystem
+        filesystem, hole_offset = self._parts.logs.filesystem, partition.log.hole_offset
         try:
-            if partition.log.hole_offset is not None and not partition.is_copy and leader_id == partition.node_id:
-                filesystem.replace(_path_of(partition), b"", sync=True)
-                self._marked.add(partition)
-            elif partition.registration is None and filesystem.exists(_path_of(partition)):
-                self._marked.add(partition)
-        except OSError as error:
-            raise StorageFailure(f"the gap in its log was not recorded: {error}") from error
+            if partition.registration is None and filesystem.exists(_path_of(partition)):
+                lines = filesystem.read_bytes(_path_of(partition)).splitlines()
+                self._marked[partition] = {(int(first), int(end)) for first, end in map(bytes.split, lines)}
+            if hole_offset is not None and not partition.is_copy and leader_id == partition.node_id:
+                ranges = {*self._marked.get(partition, ()), *_missing_ranges(partition.log, hole_offset)}
+                content = "".join(f"{first} {end}\n" for first, end in sorted(ranges))
+                filesystem.replace(_path_of(partition), content.encode(), sync=True)
+                self._marked[partition] = ranges
+        except (OSError, ValueError, CorruptRecords) as error:
+            raise StorageFailure(f"the gap in its log was not recorded in {MARKER}: {error}") from error
 
     def on_emptied(self, partition: Partition) -> None:
         if partition not in self._marked:
@@ -53,7 +104,21 @@ class AcceptedGaps:
             pass
         except OSError as error:
             raise StorageFailure(f"{MARKER} was not removed: {error}") from error
-        self._marked.remove(partition)
+        del self._marked[partition]
+
+
+def _missing_ranges(held: Log, hole_offset: int) -> Iterator[_Range]:
+    """The gaps from the first one on. Each ends where a segment starts."""
+    later_bases = [segment.base_offset for segment in held.segments if segment.base_offset > hole_offset]
+    for start_offset, end_offset in pairwise([hole_offset, *later_bases]):
+        kept_count = bisect_left(range(start_offset, end_offset), True, key=partial(_is_empty_until, held, end_offset))
+        if start_offset + kept_count < end_offset:
+            yield start_offset + kept_count, end_offset
+
+
+def _is_empty_until(held: Log, end_offset: int, offset: int) -> bool:
+    batch = first_local_batch(held, offset)
+    return batch is None or batch.base_offset >= end_offset
 
 
 def _path_of(partition: Partition) -> str:

@@ -10,9 +10,10 @@ from typing import Final, final
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import NodeMustEnd, RequestRefused, SettingError
 from odradek.broker.replicas.partition import Partition
+from odradek.broker.standby.batch_lookup import LOG_ERRORS
 from odradek.broker.standby.changed_partitions import ChangedPartitions
 from odradek.broker.standby.fetcher import PrimaryFetcher
-from odradek.broker.standby.partition_copy import DISK_FULL, LOG_ERRORS, PartitionCopy
+from odradek.broker.standby.partition_copy import DISK_FULL, PartitionCopy
 from odradek.broker.standby.parts import CALL_ERRORS, StandbyParts, broker_settings, reason_of, wait_for_event
 from odradek.broker.standby.primary_client import QUICK_TIMEOUT_S, PrimaryClient
 from odradek.broker.standby.roles import ReplicaRoles
@@ -26,7 +27,8 @@ from odradek.net.peer_client import Address
 from odradek.protocol.messages.metadata import MetadataRequest, MetadataResponse
 from odradek.protocol.standby import Json
 from odradek.standby.foreign_records import LATER_EPOCH
-from odradek.standby.progress import CLEARED, NOT_COMPACTED, SAVED, UNVERIFIED, ReplicaProgress
+from odradek.standby.log_comparison import Gap, decode_gaps
+from odradek.standby.progress import CHECKING, CLEARED, COPYING, NOT_COMPACTED, SAVED, UNVERIFIED, ReplicaProgress
 from odradek.standby.snapshot import PartitionKey
 
 REPORTED_EPOCHS_MAX: Final = 16
@@ -74,6 +76,8 @@ class Copies:
         self._unfollowed = ChangedPartitions(parts)
         self._unreported = ChangedPartitions(parts)
         self._reports_count = 0
+        # The gaps in the primary's logs, as the controller's last query has named them.
+        self._primary_gaps: frozenset[Gap] = frozenset()
         # The log end offset up to which each leader has saved its records, or why it could not.
         self._saved: dict[Partition, int | str] = {}
         self._saving_number = 0
@@ -129,11 +133,13 @@ class Copies:
         """Keep the copies and fetchers in line with both clusters' leaders, until cancelled. Raises NodeMustEnd."""
         while True:
             self._require_protection()
+            self._clear_remote_logs()
             if self._is_saving:
                 await self._save_divergent_records()
             elif (terms := self._current_terms()) is not None:
                 self._terms = terms
                 await self._follow(terms[0])
+                await self._check_gaps()
             await wait_for_event(self._wake, LOOKUP_MS_MIN / 1000 if self._is_outdated else CHECK_INTERVAL_S)
 
     def _require_protection(self) -> None:
@@ -147,6 +153,24 @@ class Copies:
         except SettingError as error:
             raise NodeMustEnd(str(error)) from error
         self._protected_link = link_text
+
+    def _clear_remote_logs(self) -> None:
+        """The log that is copied again has the same offsets and epochs, so it would use the remote segments of the emptied one."""
+        tiered = self._parts.tiered()
+        if tiered is None or not stored.values_under(self._parts.image, stored.CLEARING):
+            return
+        for partition in filter(self.roles.is_being_cleared, self._parts.partitions):
+            self._unreported.mark(partition)
+            if self._has_remote_log(partition):
+                tiered.delete_segments(partition, partial(self._clearing_reason, partition))
+
+    def _clearing_reason(self, partition: Partition) -> str | None:
+        return "the log is copied again from the primary" if self.roles.is_being_cleared(partition) else None
+
+    def _has_remote_log(self, partition: Partition) -> bool:
+        tiered = self._parts.tiered()
+        is_responsible = partition.is_leader and partition.log.configuration.remote_storage_enable
+        return is_responsible and tiered is not None and tiered.may_have_segments(partition)
 
     # Fetching
 
@@ -173,6 +197,16 @@ class Copies:
         now_ms = self._parts.clock.monotonic_ms()
         if needs_assignment or any(until_ms <= now_ms for until_ms in self._spread_until_ms.values()):
             self._assign()
+
+    async def _check_gaps(self) -> None:
+        for gap in sorted(self._primary_gaps):
+            partition = self._parts.partitions.by_id(*gap.key)
+            copy = None if partition is None else self._copies.get(partition)
+            if copy is not None and copy.is_active and gap not in copy.checked_gaps:
+                try:
+                    await copy.check_gap(gap)
+                except LOG_ERRORS as error:
+                    copy.error = f"it was not compared with the primary's log: {reason_of(error)}"
 
     def _find_copies(self) -> None:
         before, self._copies = self._copies, {}
@@ -293,6 +327,11 @@ class Copies:
 
     def report(self, query: Json) -> Json:
         """The answer to PROGRESS (`standby.progress`). If `since` is the id of the previous report, it has only the changed rows."""
+        gaps = decode_gaps(query.get("gaps", ()))
+        if gaps != self._primary_gaps:
+            self._primary_gaps = gaps
+            self._unreported.mark_all()
+            self._wake.set()
         report: Json = {"token": self._token, "settings": self.settings, "saving_number": self._saving_number, "is_full": self._is_full}
         report["gaps"] = [[partition.topic_id.hex(), partition.index] for partition in self.roles.gaps.copies]
         if "since" not in query:
@@ -329,15 +368,21 @@ class Copies:
         directories = self._parts.logs.directories
         return any(map(directories.is_full, directories.online())) or any(copy.error == DISK_FULL for copy in self._copies.values())
 
+    def _has_unchecked_gap(self, partition: Partition, copy: PartitionCopy | None) -> bool:
+        unchecked = self._primary_gaps if copy is None else self._primary_gaps - copy.checked_gaps
+        return any(gap.key == (partition.topic_id, partition.index) for gap in unchecked)
+
     def _progress_of(self, partition: Partition, *, is_cleared: bool) -> ReplicaProgress:
         held, copy, saved = partition.log, self._copies.get(partition), self._saved.get(partition)
         condition, error = (UNVERIFIED, "") if copy is None else (copy.condition, copy.error)
-        if is_cleared and held.staged_end_offset == 0:
+        if is_cleared and held.staged_end_offset == 0 and not self._has_remote_log(partition):
             condition = CLEARED
         elif saved == held.staged_end_offset:
             condition = SAVED
         elif isinstance(saved, str):
             error = saved
+        elif condition in (UNVERIFIED, COPYING) and self._has_unchecked_gap(partition, copy):
+            condition = CHECKING
         return ReplicaProgress(
             condition=condition,
             start_offset=held.log_start_offset,

@@ -34,6 +34,7 @@ from odradek.standby import foreign_records, inherited_defaults, promotion, sepa
 from odradek.standby.candidates import Candidate
 from odradek.standby.followed_metadata import CannotPlace, OwnCluster
 from odradek.standby.follower import Follower, halting_records, problem_records
+from odradek.standby.log_comparison import Gap, encode_gaps
 from odradek.standby.progress import Progress, Reports
 from odradek.standby.snapshot import Snapshot, partition_names
 from odradek.standby.status import lasting_warnings
@@ -89,6 +90,10 @@ class PartitionsOffline(Exception):
     """A snapshot omits partitions of the primary, so it cannot become the consistent point."""
 
 
+class GapsUnchecked(Exception):
+    """This standby may have records that the primary has lost, and a snapshot's log start offsets could delete them."""
+
+
 class PrimaryStopped(Exception):
     """The primary has stopped its writes for another standby, so its snapshots no longer show what the applications write."""
 
@@ -111,6 +116,8 @@ class RoleDriver:
         )
         self._follower = Follower(own, parts.rng)
         self._last_reports = Reports()
+        # The gaps of the last snapshot, which the next queries for progress name.
+        self._gaps: frozenset[Gap] = frozenset()
         self._advanced_ms = parts.clock.monotonic_ms()
         self._quiet_until_ms = 0
         self._renewed_ms: int | None = None
@@ -195,11 +202,12 @@ class RoleDriver:
     async def _reports(self, known: Reports | None = None) -> dict[int, Json]:
         """The progress of every broker that responds, by broker id. The reports may omit the rows that are `known`."""
         reports: dict[int, Json] = {}
+        gaps = encode_gaps(self._gaps)
 
         async def query(broker_id: int) -> None:
             since = {} if known is None else {"since": known.last_id(broker_id)}
             try:
-                reports[broker_id] = await self._parts.query_broker(broker_id, {"op": standby.PROGRESS, **since})
+                reports[broker_id] = await self._parts.query_broker(broker_id, {"op": standby.PROGRESS, "gaps": gaps, **since})
             except CALL_ERRORS as error:
                 log.debug("broker did not report its progress", extra={"broker": broker_id, "reason": reason_of(error)})
 
@@ -266,7 +274,7 @@ class RoleDriver:
         except CALL_ERRORS as error:
             self._renewed_ms = None
             return f"a request to the primary failed: {reason_of(error)}"
-        except (CannotPlace, NotFinal, PartitionsOffline, PrimaryStopped) as error:
+        except (CannotPlace, GapsUnchecked, NotFinal, PartitionsOffline, PrimaryStopped) as error:
             await self._renew_lease()
             return str(error)
         # If the primary has restarted, its services are waiting for a renewal.
@@ -300,6 +308,7 @@ class RoleDriver:
             await self._commit(lambda image: follower.on_lease(image, snapshot, lease_id))
             log.info("following the primary", extra={"primary": snapshot.cluster_id})
             return
+        self._require_checked(snapshot.gaps, progress)
         if self._has_stopped_primary and snapshot.final_switch != self.term.switch_number:
             raise NotFinal("the primary has not stopped, or has records that it cannot commit until its ISRs recover")
         candidate = Candidate(snapshot, requested_ms, progress.tokens)
@@ -312,6 +321,15 @@ class RoleDriver:
             follower.on_overdue_snapshot(self._parts.image, candidate, progress)
         if snapshot.offline:
             raise PartitionsOffline(f"no broker of the primary leads {partition_names(self._parts.image, snapshot.offline)}")
+
+    def _require_checked(self, gaps: frozenset[Gap], progress: Progress) -> None:
+        """Raises GapsUnchecked unless `progress` shows that no log has records in the primary's gaps."""
+        image = self._parts.image
+        new_gaps, self._gaps = gaps - self._gaps, gaps
+        unchecked = {*(gap.key for gap in new_gaps), *progress.unchecked(image, gaps)}
+        # While a rejoin saves records, it applies no snapshot, and the leaders check nothing.
+        if unchecked and not self._state.is_saving:
+            raise GapsUnchecked(f"comparing {partition_names(image, unchecked) or 'the logs'} with a primary that has lost power")
 
     @property
     def _own_servers(self) -> str:

@@ -14,7 +14,8 @@ from typing import Final, final
 from odradek.base.error_codes import ErrorCode, error_entry
 from odradek.base.errors import RequestRefused
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
-from odradek.broker.standby.partition_copy import LOG_ERRORS, PartitionCopy
+from odradek.broker.standby.batch_lookup import LOG_ERRORS
+from odradek.broker.standby.partition_copy import PartitionCopy
 from odradek.broker.standby.parts import CALL_ERRORS, StandbyParts, reason_of
 from odradek.broker.standby.primary_client import QUICK_TIMEOUT_S, PrimaryClient
 from odradek.net.peer_client import Address
@@ -196,6 +197,8 @@ class PrimaryFetcher:
                 raise RequestRefused(ErrorCode(result.error_code), error_entry(result.error_code).sentence)
             elif result.diverging_epoch.epoch >= 0:
                 await copy.diverge(result.diverging_epoch.epoch, result.diverging_epoch.end_offset)
+            elif not copy.is_compared:
+                await copy.compare(result.records or b"", leader_epoch)
             else:
                 copy.append(result.records or b"")
         except (*CALL_ERRORS, *LOG_ERRORS) as error:
@@ -212,7 +215,7 @@ class PrimaryFetcher:
         position = copy.position
         start_offset = await self._list_offset(copy, leader_epoch, EARLIEST_TIMESTAMP)
         if copy.is_active and copy.position == position and position[0] < start_offset:
-            copy.skip_to(start_offset)
+            await copy.skip_to(start_offset)
             return
         end_offset = await self._list_offset(copy, leader_epoch, LATEST_TIMESTAMP)
         if copy.is_active and copy.position == position and position[0] > end_offset:

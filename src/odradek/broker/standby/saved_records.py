@@ -14,6 +14,7 @@ from typing import Final
 from odradek.base.errors import CorruptRecords, StorageFailure
 from odradek.base.identifiers import uuid_to_text
 from odradek.broker.replicas.partition import Partition
+from odradek.broker.standby.batch_lookup import READ_BYTES_MAX, remote_segment_at
 from odradek.broker.standby.parts import StandbyParts
 from odradek.protocol.standby import SavedRecords
 from odradek.storage.errors import MovedToRemote, NoRoom, OffsetOutOfRange
@@ -21,14 +22,12 @@ from odradek.storage.files.filesystem import File, FileSystem
 from odradek.storage.files.names import log_directory_name, offset_name, parse_log_directory_name
 from odradek.storage.log.log import Log
 from odradek.storage.segment.log_slice import LogSlice
-from odradek.storage.tiered.store import StoreUnavailable
 
 log = logging.getLogger("odradek.broker.standby")
 
 DIRECTORY: Final = "divergent"
 SUFFIX: Final = ".log"
 UNFINISHED_SUFFIX: Final = ".tmp"
-READ_BYTES_MAX: Final = 4 << 20
 
 
 async def save_from(parts: StandbyParts, partition: Partition, first_offset: int) -> None:
@@ -74,11 +73,7 @@ def save_blocking(filesystem: FileSystem, partition: Partition, first_offset: in
 
 async def _save_remote_segment(parts: StandbyParts, partition: Partition, offset: int) -> int:
     """Save the whole remote segment that has `offset`, and return the offset after it."""
-    tiered = parts.tiered()
-    remote_log = None if tiered is None else tiered.remote_log(partition.topic_id, partition.index)
-    segment = None if remote_log is None else remote_log.segment_at(partition.log.leader_epochs.epoch_for_offset(offset), offset)
-    if tiered is None or segment is None:
-        raise StoreUnavailable(f"no remote segment with offset {offset} is known yet")
+    tiered, segment = remote_segment_at(parts, partition, offset)
 
     def read(start: int) -> bytes:
         return b"".join(tiered.store.stream(segment, start, start + READ_BYTES_MAX))

@@ -42,8 +42,8 @@ class StandbyService:
 
     def __init__(self, parts: StandbyParts) -> None:
         self.parts = parts
-        self.snapshots = Snapshots(parts)
         self.copies = Copies(parts)
+        self.snapshots = Snapshots(parts, self.copies.roles.gaps)
         self._role = stored.PRIMARY
         self._generation = 0
         self._wake = asyncio.Event()

@@ -15,6 +15,7 @@ from typing import Final, NamedTuple, cast, final
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.base.identifiers import Uuid
+from odradek.broker.standby.accepted_gaps import AcceptedGaps
 from odradek.broker.standby.holds import Holds
 from odradek.broker.standby.parts import CALL_ERRORS, StandbyParts, reason_of
 from odradek.config.broker.own_settings import STANDBY_HOLD_MAX_MS, STANDBY_LEASE_MS
@@ -29,6 +30,7 @@ from odradek.protocol import standby
 from odradek.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsResponse
 from odradek.protocol.standby import Json
 from odradek.standby import inherited_defaults, separate_users
+from odradek.standby.log_comparison import Gap, decode_gaps, encode_gaps, without_gaps
 from odradek.standby.quorum_views import QuorumView, committed_end
 from odradek.standby.readings import Reading, decode_readings, encode_readings, offline_readings, topics_of
 from odradek.standby.snapshot import EncodedMetadata, TopicSnapshot, copied_partitions, encode_metadata, encode_topics, partition_names
@@ -44,14 +46,20 @@ class _Instant(NamedTuple):
     readings: list[Reading]
     switch_numbers: set[int]
     views: list[QuorumView]
+    # What the other brokers have added to their readings (`_gap_report`).
+    gap_reports: Sequence[Json] = ()
 
 
 @final
 class Snapshots:
     """Answers SNAPSHOT, and the queries that it sends to the other brokers."""
 
-    def __init__(self, parts: StandbyParts) -> None:
+    def __init__(self, parts: StandbyParts, gaps: AcceptedGaps) -> None:
         self._parts = parts
+        self._gaps = gaps
+        # The gaps that the brokers of the last snapshot have accepted. Their present leaders confirm them in the next one.
+        self._marked_gaps: frozenset[Gap] = frozenset()
+        self._follower_reports: tuple[TopicsImage, list[Json]] | None = None
         self._holds = Holds(parts.partitions)
         self._limit_ms = FIRST_HOLD_MS
         self._encoded: tuple[Sequence[object], dict[str, str], EncodedMetadata] | None = None
@@ -68,7 +76,7 @@ class Snapshots:
 
     def prepare(self) -> Json:
         self._holds.check_ready()
-        return {}
+        return {"marked_gaps": encode_gaps(self._gaps.marked)}
 
     def hold(self, query: Json) -> Json:
         self._holds.hold(str(query["id"]), min(int(query["limit_ms"]), self._parts.configuration[STANDBY_HOLD_MAX_MS]))
@@ -82,19 +90,55 @@ class Snapshots:
             return {"readings": None}
         last_id, last_readings = self._released
         self._released = (str(query["id"]), readings)
-        return {**encode_readings(readings, last_readings if query.get("since") == last_id else None), "quorum": self._view().to_json()}
+        encoded = encode_readings(readings, last_readings if query.get("since") == last_id else None)
+        return {**encoded, "quorum": self._view().to_json(), **await self._gap_report(decode_gaps(query.get("gaps", ())))}
+
+    async def _gap_report(self, marked_elsewhere: frozenset[Gap]) -> Json:
+        """The gaps that this broker has accepted, and those that the logs have which it leads."""
+        marked = self._gaps.marked
+        if not marked and not marked_elsewhere:
+            return {}
+        return {"marked_gaps": encode_gaps(marked), "gaps": encode_gaps(await self._gaps.confirm(marked | marked_elsewhere))}
+
+    async def _confirmed_gaps(self, other_reports: Sequence[Json]) -> frozenset[Gap]:
+        reports = [*other_reports, *await self._reports_of_followers()]
+        reports.append(await self._gap_report(self._marked_gaps | _marked_in(reports)))
+        marked = _marked_in(reports)
+        confirmed = decode_gaps(row for report in reports for row in report.get("gaps", ()))
+        unconfirmed, self._marked_gaps = marked - confirmed - self._marked_gaps, marked
+        if unconfirmed and other_reports:
+            raise RequestRefused(ErrorCode.LEADER_NOT_AVAILABLE, "Its leaders are checking their logs after a power loss.")
+        return confirmed
+
+    async def _reports_of_followers(self) -> list[Json]:
+        """The gaps of the brokers that lead nothing, and so take no part in a snapshot. Accepting a gap changes the topics' metadata."""
+        image = self._parts.image
+        if self._follower_reports is None or self._follower_reports[0] is not image.topics:
+            running = {broker_id for broker_id, broker in image.cluster.brokers.items() if not broker.is_fenced}
+            follower_ids = sorted(running - self._leaders(image) - {self._parts.node_id})
+            try:
+                reports = await self._query_all(follower_ids, {"op": standby.PREPARE}) if follower_ids else []
+            except RequestRefused:
+                # A failed follower must not prevent a snapshot. The topics change again when it leaves or joins an ISR.
+                reports = [] if self._follower_reports is None else self._follower_reports[1]
+            self._follower_reports = (image.topics, reports)
+        return self._follower_reports[1]
 
     async def take(self, query: Json) -> Json:
         """Raises RequestRefused with the reason why there is no snapshot now."""
         self._require_primary(query)
         allows_offline = bool(query.get("allow_offline"))
-        readings, switch_numbers, views = await self._read_all(allows_offline=allows_offline)
+        readings, switch_numbers, views, gap_reports = await self._read_all(allows_offline=allows_offline)
+        gaps = await self._confirmed_gaps(gap_reports)
         await self._sync(views)
         self._require_primary(query)
         image = self._parts.image
         offline = offline_readings(image) if allows_offline else []
         readings += offline
         topics = topics_of(image, readings)
+        for topic_id, index in {gap.key for gap in gaps if gap.topic_id in topics}:
+            points = topics[topic_id].partitions
+            points[index] = without_gaps(points[index], (gap for gap in gaps if gap.key == (topic_id, index)))
         is_final = switch_numbers == {self._switch_number} and all(reading.is_final for reading in readings)
         lease = leases_of(image).get(query["cluster_id"])
         encoded = self._encode(image)
@@ -107,6 +151,7 @@ class Snapshots:
             "final_switch": self._switch_number if is_final and standby_state(image).peer_id == query["cluster_id"] else 0,
             **self._encode_topics(query, topics),
             "offline": [[reading.topic_id.hex(), reading.partition] for reading in offline],
+            "gaps": encode_gaps(gaps),
             "digest": encoded.digest,
             "records": [] if encoded.digest == query["digest"] else encoded.records,
         }
@@ -157,7 +202,8 @@ class Snapshots:
             readings, switch_numbers = self._holds.read(), {self._switch_number}
         finally:
             since = {"since": last_id} if last_readings.keys() >= set(others) else {}
-            reports = await self._query_all(others, {"op": standby.RELEASE, "id": hold_id, **since})
+            gaps = encode_gaps(self._marked_gaps)
+            reports = await self._query_all(others, {"op": standby.RELEASE, "id": hold_id, "gaps": gaps, **since})
         if any(report["readings"] is None for report in reports):
             expired_ms = self._limit_ms
             self._limit_ms = min(2 * expired_ms, self._parts.configuration[STANDBY_HOLD_MAX_MS])
@@ -171,7 +217,7 @@ class Snapshots:
         self._received, self._responsive = (hold_id, received), others
         # A broker of 0.6.0 reports no Raft state.
         views = [self._view(), *(QuorumView.from_json(report["quorum"]) for report in reports if "quorum" in report)]
-        return _Instant(readings, switch_numbers | {holder["switch"] for holder in holders}, views)
+        return _Instant(readings, switch_numbers | {holder["switch"] for holder in holders}, views, reports)
 
     def _leaders(self, image: MetadataImage) -> set[int]:
         """The leaders of the copied partitions, with NO_LEADER if one is offline."""
@@ -217,3 +263,7 @@ class Snapshots:
         if self._encoded is None or list(map(id, self._encoded[0])) != list(map(id, sources)) or self._encoded[1] != marks:
             self._encoded = (sources, marks, encode_metadata(image, followed_defaults(settings), marks))
         return self._encoded[2]
+
+
+def _marked_in(reports: Sequence[Json]) -> frozenset[Gap]:
+    return decode_gaps(row for report in reports for row in report.get("marked_gaps", ()))

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from functools import partial
 from typing import Final, NamedTuple, final
@@ -109,6 +109,17 @@ class TieredStorage:
     def remote_log(self, topic_id: Uuid, index: int) -> RemoteLog | None:
         """The remote segments of one of this node's partitions, or None until they have been read from `__remote_log_metadata`."""
         return self._parts.metadata.remote_log(topic_id, index)
+
+    def may_have_segments(self, partition: Partition) -> bool:
+        """False once the partition is known to have no remote segment whose deletion is not recorded."""
+        remote = self.remote_log(partition.topic_id, partition.index)
+        return remote is None or any(segment.state is not SegmentState.DELETE_STARTED for segment in remote.segments())
+
+    def delete_segments(self, partition: Partition, reason: Callable[[], str | None]) -> None:
+        """Start to delete all remote segments of the partition, for as long as `reason` returns one."""
+        remote = self.remote_log(partition.topic_id, partition.index)
+        if remote is not None:
+            self._begin(_Work((partition.topic_id, partition.index), "delete"), self._expirer.delete_all(remote, reason))
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
         """Schedule an early check after leader changes, topic configuration changes and deletions."""

@@ -1,0 +1,131 @@
+"""A power loss has taken records from a followed primary's log, but has left the log's end offset as it was."""
+
+import asyncio
+
+import pytest
+
+from odradek.broker.tiering.tiered_storage import TieredStorage
+from odradek.client.admin.core.topic_calls import NewTopic
+from tests.broker.standby.pair import ORDERS, Pair, numbered, promote, restart, values_in, write
+from tests.broker.standby.test_following import TIERED
+from tests.simulator.machine.disk import CrashKind
+from tests.simulator.standby.checks import check_equal
+
+SMALL_SEGMENTS = {"internal.segment.bytes": "1024"}
+VALUES = numbered("a", 60)
+
+
+async def write_values(pair):
+    async with pair.east.producer() as producer:
+        for value in VALUES:
+            await producer.send(ORDERS.topic, value, key=value)
+    await pair.west.catch_up()
+
+
+async def lose_segments(nodes, *positions):
+    """Crash the nodes, and empty these segments of `orders-0` together with the checkpoint that would vouch for them."""
+    await asyncio.gather(*(node.crash(CrashKind.PROCESS) for node in nodes))
+    for node in nodes:
+        filesystem = node.disk.mount()
+        segments = sorted(name for name in filesystem.list_names("/data/orders-0") if name.endswith(".log"))
+        for position in positions:
+            filesystem.unlink(f"/data/orders-0/{segments[position]}")
+        if -1 in positions:
+            filesystem.write_bytes(f"/data/orders-0/{len(VALUES):020}.log", b"", sync=True)
+        filesystem.write_bytes("/data/recovery-point-offset-checkpoint", b"0\n0\n", sync=True)
+
+
+async def check_halt_and_rejoin(pair):
+    lost = set(VALUES) - set(await values_in(pair.east))
+    status = await pair.west.until("halt", lambda status: status.is_halted)
+    assert lost
+    assert "has lost committed records of orders-0" in status.problem
+    assert await values_in(pair.west) == VALUES
+
+    await pair.west.follow(pair.east)
+    await pair.west.catch_up()
+    await check_equal(pair.east, pair.west)
+    assert (await pair.west.saved_values())[ORDERS] >= lost
+
+    await write(pair.east, *numbered("b", 30))
+    await asyncio.sleep(5)
+    await restart(pair.east, {})
+    await restart(pair.west, {})
+    await pair.west.catch_up()
+    await check_equal(pair.east, pair.west)
+
+
+@pytest.mark.parametrize(
+    ("policy", "positions"), [("delete", [0]), ("delete", [1]), ("delete", [1, 3]), ("delete", [-1]), ("compact", [1])], ids=str
+)
+def test_standby_halts_with_the_lost_records_and_a_rejoin_saves_them(policy, positions):
+    pair = Pair(east={"log.cleaner.backoff.ms": "600000"})
+
+    async def scenario():
+        await pair.start(orders=NewTopic(1, settings={**SMALL_SEGMENTS, "cleanup.policy": policy}))
+        await write_values(pair)
+        await lose_segments(pair.east.nodes, *positions)
+        await pair.east.start()
+
+        await check_halt_and_rejoin(pair)
+
+    pair.run(scenario)
+
+
+def test_gap_is_found_in_the_remote_store_of_the_standby(monkeypatch):
+    pair = Pair(tiered=(True, True))
+    look_at = TieredStorage._look_at
+    # Only the standby moves segments to its remote store.
+    monkeypatch.setattr(TieredStorage, "_look_at", lambda self, partition, remote: partition.is_copy and look_at(self, partition, remote))
+
+    async def scenario():
+        await pair.start(orders=TIERED)
+        await write_values(pair)
+        while pair.west.nodes[0].disk.mount().exists(f"/data/orders-0/{0:020}.log"):
+            await asyncio.sleep(1)
+        await asyncio.sleep(5)
+        await lose_segments(pair.east.nodes, 1)
+        await pair.east.start()
+
+        await check_halt_and_rejoin(pair)
+
+    pair.run(scenario)
+
+
+def test_gap_is_found_after_another_replica_has_become_the_leader():
+    pair = Pair((3, 1))
+
+    async def scenario():
+        await pair.start(orders=NewTopic(1, settings=SMALL_SEGMENTS), others=NewTopic(3))
+        await write_values(pair)
+        await pair.west.stop()
+        await lose_segments(pair.east.nodes, 1)
+        await pair.east.start()
+        await values_in(pair.east)
+        await pair.east.until_whole()
+        first_leader = pair.east.nodes[pair.east.image.topics.partition(*ORDERS).leader - 1]
+        await first_leader.stop()
+        await first_leader.start()
+        await pair.east.until_whole()
+        await pair.west.start()
+
+        await check_halt_and_rejoin(pair)
+
+    pair.run(scenario)
+
+
+def test_halted_standby_can_be_promoted_with_the_lost_records():
+    pair = Pair()
+
+    async def scenario():
+        await pair.start(orders=NewTopic(1, settings=SMALL_SEGMENTS))
+        await write_values(pair)
+        await lose_segments(pair.east.nodes, 1)
+        await pair.east.start()
+        await pair.west.until("halt", lambda status: status.is_halted)
+
+        await promote(pair.west, force=True)
+
+        assert await values_in(pair.west) == VALUES
+
+    pair.run(scenario)
