@@ -65,6 +65,8 @@ PROGRESS: Final = "progress"
 
 # As a query, the ids of a broker's cluster secrets, and those of the standbys. As a command, a standby's report of its own.
 SECRETS: Final = "secrets"
+# The generated key with an `id`, if the broker has it. The broker first stores the query's `key` (`broker/standby/link_keys.py`).
+LINK_KEY: Final = "link_key"
 
 # Commands of an operator.
 FOLLOW: Final = "follow"

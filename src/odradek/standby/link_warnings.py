@@ -1,13 +1,13 @@
 """Warns of credentials that a standby exposes.
 
-For example, a standby without `delegation.token.secret.key` has no key for its link, so every backup of it has the primary's password.
+For example, a standby without `delegation.token.secret.key` keeps the key for its link in its data directory, and so in its backups.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
-from odradek.config.broker.standby_link import StandbyLink
+from odradek.config.broker.standby_link import KEY_ID, StandbyLink
 from odradek.metadata import standby_state as stored
 from odradek.metadata.image import MetadataImage
 
@@ -15,10 +15,16 @@ from odradek.metadata.image import MetadataImage
 def warnings(image: MetadataImage) -> Iterator[str]:
     values = stored.standby_values(image)
     link_text = values.get(stored.LINK) or values.get(stored.PREDECESSOR_LINK)
-    if link_text is not None and StandbyLink.from_text(link_text).has_clear_credentials:
+    link = None if link_text is None else StandbyLink.from_text(link_text)
+    if link is not None and link.has_clear_credentials:
         yield (
             "this cluster's metadata and its backups have the credentials for the other cluster in clear text. "
-            "They are encrypted once every node runs this release with the same delegation.token.secret.key. Then change that password"
+            "They are encrypted once every node runs this release with odradek[security]. Then change that password"
+        )
+    if link is not None and KEY_ID in link.settings:
+        yield (
+            "the key of the stored credentials for the other cluster is in each node's standby-link.key, next to its metadata. "
+            "Omit that file from backups, or give every node the same delegation.token.secret.key"
         )
     if stored.RETIRED_SECRETS in values and stored.standby_state(image).role == stored.STANDBY:
         yield (

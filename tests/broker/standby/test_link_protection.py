@@ -5,17 +5,23 @@ import asyncio
 import pytest
 
 from odradek.base.errors import RequestRefused, SettingError
+from odradek.broker.standby import link_protection
+from odradek.broker.standby.link_keys import FILE_NAME, LinkKeys
 from odradek.broker.standby.link_protection import opened, protected
-from odradek.config.broker.standby_link import ENCRYPTED, SHARED_SECRET, StandbyLink
+from odradek.client.admin.core.topic_calls import NewTopic
+from odradek.config.broker.standby_link import ENCRYPTED, KEY_ID, SHARED_SECRET, StandbyLink
 from odradek.config.broker.table import BROKER_SETTINGS
 from odradek.config.settings import Settings
 from odradek.controller.fork import forked_image
 from odradek.metadata.standby_state import LINK, PREDECESSOR_LINK, standby_values
 from odradek.protocol import standby
 from tests.broker.standby.pair import Pair, promote, restart, values_in, write
-from tests.broker.standby.test_security import LINK_PROPERTIES, USERS_PORT, following, link_settings, secured
+from tests.broker.standby.test_security import AUTHORIZER, LINK_PROPERTIES, USERS_PORT, following, link_settings, secured
+from tests.simulator.machine.disk import SimulatedDisk
+from tests.simulator.standby.workload import create_all
 
 KEY = {"delegation.token.secret.key": "the key of west"}
+NO_LINK = {"odradek.standby.of": ""}
 STORED_PASSWORD = '"sasl.password"'
 
 
@@ -46,12 +52,16 @@ def test_link_is_encrypted_and_still_stops_the_old_primary(is_configured):
     pair.run(scenario)
 
 
-def test_clear_link_is_reported_and_encrypted_once_every_broker_has_the_key():
+def test_clear_link_is_reported_and_encrypted_once_every_broker_can(monkeypatch):
     pair = Pair(east=secured("east"), west=secured("west") | following(LINK_PROPERTIES))
 
     async def scenario():
-        await pair.start()
-        assert "in clear text" in (await pair.west.catch_up()).warnings[0]
+        with monkeypatch.context() as patch:
+            patch.setattr(link_protection, "find_spec", lambda _: None)
+            await pair.start()
+            assert "in clear text" in (await pair.west.catch_up()).warnings[0]
+        await restart(pair.west, {})
+        await pair.west.until("generate a key", lambda status: [FILE_NAME in warning for warning in status.warnings] == [True])
         assert links_of(forked_image(pair.west.image, {1}, "fork", 1, pair.west.image.offset)) == []
 
         await restart(pair.west, KEY)
@@ -70,7 +80,49 @@ def test_clear_link_is_reported_and_encrypted_once_every_broker_has_the_key():
     pair.run(scenario)
 
 
-@pytest.mark.parametrize("name", [ENCRYPTED, SHARED_SECRET])
+def files_with(text, filesystem, path="/data"):
+    if filesystem.is_directory(path):
+        return [found for name in filesystem.list_names(path) for found in files_with(text, filesystem, f"{path}/{name}")]
+    return [path] if text.encode() in filesystem.read_bytes(path) else []
+
+
+@pytest.mark.parametrize("is_configured", [True, False])
+def test_nodes_without_a_configured_key_share_a_generated_one(is_configured):
+    authorized = {"authorizer.class.name": AUTHORIZER, "super.users": "User:ANONYMOUS"}
+    pair = Pair((1, 3), east=secured("east"), west=authorized | (following(LINK_PROPERTIES) if is_configured else NO_LINK))
+
+    async def scenario():
+        await pair.east.start()
+        await create_all(pair.east, {"orders": NewTopic(3)})
+        await pair.west.start()
+        if not is_configured:
+            await pair.west.command(standby.FOLLOW, servers=f"east-1:{USERS_PORT}", settings=link_settings("secret"))
+        await pair.west.catch_up()
+        for node in pair.west.nodes:
+            await node.stop()
+            node.disk.mount().unlink(f"/data/{FILE_NAME}")
+            await node.start()
+            await pair.west.until_whole()
+            while not node.disk.mount().exists(f"/data/{FILE_NAME}"):
+                await asyncio.sleep(1)
+            await write(pair.east, node.name)
+            await pair.west.catch_up()
+
+        assert await values_in(pair.west) == pair.west.hosts
+        assert [files_with(STORED_PASSWORD, node.disk.mount()) for node in pair.west.nodes] == [[], [], []]
+
+        await pair.west.stop()
+        for node in pair.west.nodes:
+            node.disk.mount().unlink(f"/data/{FILE_NAME}")
+        await pair.west.start()
+        await pair.west.until("name the key file", lambda status: FILE_NAME in status.problem)
+        await pair.west.command(standby.FOLLOW, servers=f"east-1:{USERS_PORT}", settings=link_settings("secret"))
+        await pair.west.catch_up()
+
+    pair.run(scenario)
+
+
+@pytest.mark.parametrize("name", [ENCRYPTED, KEY_ID, SHARED_SECRET])
 def test_command_cannot_name_a_stored_form(name):
     pair = Pair()
 
@@ -84,9 +136,10 @@ def test_command_cannot_name_a_stored_form(name):
 
 def test_encrypted_password_opens_only_with_the_other_settings_of_its_link():
     node = Settings.of(BROKER_SETTINGS, KEY)
+    keys = LinkKeys(SimulatedDisk(lambda: 0).mount(), "")
     link = StandbyLink("east-1:9092", link_settings("secret") | {"security.protocol": "SASL_SSL"})
-    stored = protected(link, node)
+    stored = protected(link, node, keys)
 
-    assert (opened(stored, node), protected(stored, node)) == (link, stored)
+    assert (opened(stored, node, keys), protected(stored, node, keys)) == (link, stored)
     with pytest.raises(SettingError, match="cannot be decrypted"):
-        opened(stored._replace(settings={**stored.settings, "security.protocol": "SASL_PLAINTEXT"}), node)
+        opened(stored._replace(settings={**stored.settings, "security.protocol": "SASL_PLAINTEXT"}), node, keys)

@@ -4,6 +4,8 @@ import asyncio
 
 import pytest
 
+from odradek.broker.handlers import standby_secrets
+from odradek.broker.standby import link_protection
 from odradek.protocol import standby
 from tests.broker.standby.pair import ORDERS, Pair, promote, values_in, write
 from tests.broker.standby.test_two_primaries import back_up_east, restore_east
@@ -49,6 +51,33 @@ def test_second_standby_follows_the_promoted_one_without_a_command(event):
 
         assert await values_in(north) == ["a", "b"]
         assert north.cluster_id in (await pair.west.status()).standbys
+
+    pair.run(scenario)
+
+
+@pytest.mark.parametrize("is_outage", [True, False])
+def test_second_standby_does_not_follow_while_it_accepts_a_secret_that_the_promoted_one_has_retired(monkeypatch, is_outage):
+    pair = Pair()
+    north = with_north(pair)
+    accepted_ids = ["old"]
+
+    async def retired_ids(node):
+        return ["old"] if node.cluster_id == pair.west.cluster_id else []
+
+    monkeypatch.setattr(standby_secrets, "retired_ids", retired_ids)
+    monkeypatch.setattr(link_protection, "accepted_ids", lambda _: accepted_ids)
+
+    async def scenario():
+        await start_all(pair, north)
+        if is_outage:
+            await pair.east.stop()
+        await promote(pair.west, force=is_outage)
+
+        status = await north.until("name the secret", lambda status: "has retired secret old" in status.problem)
+        assert status.peer_id == pair.east.cluster_id
+
+        accepted_ids[:] = ["new"]
+        await until_follows(north, pair.west)
 
     pair.run(scenario)
 

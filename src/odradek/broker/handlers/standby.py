@@ -15,7 +15,7 @@ from odradek.base.errors import RequestRefused, SettingError
 from odradek.broker.handlers import standby_secrets
 from odradek.broker.node import Node
 from odradek.broker.requests.context import RequestContext
-from odradek.config.broker.standby_link import ENCRYPTED, SHARED_SECRET, StandbyLink
+from odradek.config.broker.standby_link import ENCRYPTED, KEY_ID, SHARED_SECRET, StandbyLink
 from odradek.controller.fork import stops_copied_connectors
 from odradek.metadata import standby_state as stored
 from odradek.metadata.restore_generation import generation_of
@@ -52,6 +52,8 @@ async def _answer(node: Node, query: Json, context: RequestContext) -> Json:
             return _fork(node) | {"retired_secrets": await standby_secrets.retired_ids(node)}
         case standby.SECRETS:
             return await standby_secrets.describe(node, query)
+        case standby.LINK_KEY:
+            return standby_secrets.exchange_link_key(node, query)
         case standby.SNAPSHOT:
             # The dispatcher drives a handler without a task until it first suspends.
             await asyncio.sleep(0)
@@ -133,7 +135,7 @@ async def run_command(node: Node, request: IncrementalAlterConfigsRequest, conte
     _require(node, context, AclOperation.ALTER if is_of_operator else AclOperation.CLUSTER_ACTION)
     if command.get("op") == standby.FOLLOW and not context.is_forwarded:
         command["primary"] = await _fork_of_primary(node, command)
-        standby_secrets.require_current_secret(node, command["primary"].get("retired_secrets", ()))
+        standby_secrets.require_current_secret(node, command["primary"])
         command["settings"] = standby_secrets.stored_settings(node, StandbyLink.from_command(command))
         # A controller of 0.6.0 requires this key, and never copies the passwords of these users.
         command["administrators"] = [f"User:{user}" for user in node.open_standby().copies.settings.node_users]
@@ -151,7 +153,7 @@ async def _fork_of_primary(node: Node, command: Json) -> Json:
 
     try:
         link = StandbyLink.from_command(command)
-        if reserved := sorted(link.settings.keys() & {ENCRYPTED, SHARED_SECRET}):
+        if reserved := sorted(link.settings.keys() & {ENCRYPTED, KEY_ID, SHARED_SECRET}):
             raise SettingError(f"{reserved[0]} is not a client setting")
         client = node.open_standby().connect(link)
     except SettingError as error:

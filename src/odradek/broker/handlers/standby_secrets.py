@@ -7,7 +7,6 @@ That standby would serve new records to the holder of the retired password, so t
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection
 from pathlib import Path
 
 from odradek.base.error_codes import ErrorCode
@@ -54,32 +53,39 @@ async def retired_ids(node: Node) -> list[str]:
     return content.decode().split()
 
 
-def require_current_secret(node: Node, retired_by_primary: Collection[str]) -> None:
+def require_current_secret(node: Node, fork: Json) -> None:
     """Raises RequestRefused if this node accepts a secret that the primary has retired."""
-    accepted = [] if node.credentials is None else node.credentials.accepted_ids
-    if retired := [secret_id for secret_id in accepted if secret_id in retired_by_primary]:
-        raise RequestRefused(
-            ErrorCode.POLICY_VIOLATION,
-            f"The primary has retired secret {retired[0]}, whose passwords this cluster still accepts. On each machine, run "
-            "`odradek cluster secret add` with the primary's cluster.secret, then `use --force` and `retire --force`, and restart it.",
-        )
+    link_protection.require_current_secret([] if node.credentials is None else node.credentials.accepted_ids, fork)
+
+
+def exchange_link_key(node: Node, query: Json) -> Json:
+    """The answer to LINK_KEY. Raises RequestRefused if the key file is unusable."""
+    keys = node.open_standby().parts.link_keys
+    try:
+        if "key" in query:
+            keys.add(query["key"])
+        return {"key": keys.find(query["id"])}
+    except SettingError as error:
+        raise RequestRefused(ErrorCode.KAFKA_STORAGE_ERROR, f"{error}.") from error
 
 
 def stored_settings(node: Node, link: StandbyLink) -> dict[str, str]:
     """The settings of a link, without its passwords if this node can protect them. Raises RequestRefused."""
     try:
-        return dict(link_protection.protected(link, node.configuration.static).settings)
+        return dict(link_protection.protected(link, node.configuration.static, node.open_standby().parts.link_keys).settings)
     except SettingError as error:
         raise RequestRefused(ErrorCode.INVALID_CONFIG, f"{error}.") from error
 
 
 def _stored_form(node: Node, link: StandbyLink) -> StandbyLink | None:
-    return link_protection.protected(link, node.configuration.static) if _can_open(node, link) else None
+    return (
+        link_protection.protected(link, node.configuration.static, node.open_standby().parts.link_keys) if _can_open(node, link) else None
+    )
 
 
 def _can_open(node: Node, link: StandbyLink) -> bool:
     try:
-        link_protection.opened(link, node.configuration.static)
+        link_protection.opened(link, node.configuration.static, node.open_standby().parts.link_keys)
     except SettingError:
         return False
     return True

@@ -15,6 +15,7 @@ from typing import Final, NamedTuple, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
+from odradek.broker.standby import link_protection
 from odradek.broker.standby.parts import CALL_ERRORS, StandbyParts, broker_settings, reason_of
 from odradek.broker.standby.primary_client import PrimaryClient
 from odradek.broker.standby.sibling_clients import SiblingClients
@@ -128,6 +129,8 @@ class RoleDriver:
         # When the primary last responded as one, and the sibling for which it has stopped its writes.
         self._primary_seen_ms = parts.clock.monotonic_ms()
         self._successor_id = ""
+        # Why this standby does not follow the sibling that has taken over.
+        self._following_problem = ""
         self._has_stopped_primary = False
         self._logged_warnings: list[str] = []
 
@@ -231,7 +234,7 @@ class RoleDriver:
                 due_ms = started_ms + (pause_ms or interval_ms)
             is_overdue = clock.monotonic_ms() - self._advanced_ms > interval_ms + PATIENCE_MS
             if is_overdue or self._successor_id:
-                await self._note_problem(failure or follower.obstacle(self._parts.image, progress))
+                await self._note_problem(self._following_problem or failure or follower.obstacle(self._parts.image, progress))
             remaining_ms = max(0, due_ms - clock.monotonic_ms())
             poll_ms = max(POLL_MS, len(progress.leaders) // PARTITIONS_PER_POLL_MS)
             expects_point = follower.is_waiting and not is_overdue
@@ -382,6 +385,7 @@ class RoleDriver:
                 if fork is not None and fork.get("has_taken_over") and siblings.is_promoted_sibling(self._parts.image, fork):
                     successors[sibling_id] = fork
                 await self._note_sibling(sibling_id, accepts_writes=sibling_id in successors)
+            self._following_problem = ""
             # An operator has to choose between two promoted siblings.
             if len(successors) == 1 and self._is_primary_gone:
                 sibling_id, fork = successors.popitem()
@@ -390,9 +394,10 @@ class RoleDriver:
     async def _try_to_follow(self, link: StandbyLink, fork: Json) -> None:
         now_ms = self._parts.clock.now_ms()
         try:
+            link_protection.require_current_secret(link_protection.accepted_ids(self._parts.configuration.static), fork)
             await self._commit(lambda image: siblings.following_records(image, self._parts.cluster_id, link, fork, now_ms))
         except RequestRefused as error:
-            self._siblings.errors[fork["cluster_id"]] = reason_of(error)
+            self._following_problem = f"this standby cannot follow cluster {fork['cluster_id']}, which has taken over: {reason_of(error)}"
             return
         log.info("another standby has taken over; following it", extra={"primary": fork["cluster_id"]})
         raise TermEnded

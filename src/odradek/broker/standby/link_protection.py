@@ -6,7 +6,9 @@ Suppose `west` follows `east` with the context of east's `admin`. There are thre
   the link follows a rotation.
 - Otherwise, its passwords and keys are encrypted with a key that is derived from `delegation.token.secret.key`. `odradek up --secure` keeps
   that setting in the security folder, and all nodes have the same.
-- A cluster without that setting stores the link as it is, and warns of that (`standby/link_warnings.py`).
+- A cluster without that setting generates a key (`link_keys.py`). It warns that its data directories have that key.
+
+Without the `cryptography` package, a node stores the link as it is, and warns of that (`standby/link_warnings.py`).
 """
 
 from __future__ import annotations
@@ -14,20 +16,23 @@ from __future__ import annotations
 import base64
 import hmac
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Final
 
-from odradek.base.errors import SettingError
+from odradek.base.error_codes import ErrorCode
+from odradek.base.errors import RequestRefused, SettingError
 from odradek.broker.authentication.accepted_secrets import AcceptedSecrets
 from odradek.broker.authentication.key_stores import trust_store
 from odradek.broker.authentication.node_login import node_credentials
 from odradek.broker.authentication.own_clients import controller_client_settings
+from odradek.broker.standby.link_keys import FILE_NAME, LinkKeys, id_of
 from odradek.config.broker.own_settings import CLUSTER_SECRET_FOLDER
 from odradek.config.broker.security_settings import DELEGATION_TOKEN_SECRET_KEY
-from odradek.config.broker.standby_link import ENCRYPTED, LISTENER, SECRET_SETTINGS, SHARED_SECRET, StandbyLink
+from odradek.config.broker.standby_link import ENCRYPTED, KEY_ID, LISTENER, SECRET_SETTINGS, SHARED_SECRET, StandbyLink
 from odradek.config.settings import Settings
+from odradek.protocol.standby import Json
 from odradek.security.cluster_secret import ADMIN_USER, ClusterSecret
 from odradek.security.pem import certificates_in
 
@@ -38,7 +43,7 @@ _KEY_PURPOSE: Final = b"odradek standby link"
 _HOSTNAME_CHECK: Final = "ssl.endpoint.identification.algorithm"
 
 
-def protected(link: StandbyLink, node: Settings) -> StandbyLink:
+def protected(link: StandbyLink, node: Settings, keys: LinkKeys) -> StandbyLink:
     """The form in which a node with these static settings stores a link. The result is the same each time.
 
     Raises:
@@ -46,29 +51,33 @@ def protected(link: StandbyLink, node: Settings) -> StandbyLink:
     """
     if link.uses_shared_secret:
         return link
-    link = opened(link, node)
+    generated_key = keys.find(link.settings[KEY_ID]) if KEY_ID in link.settings else None
+    link = opened(link, node, keys)
     if any(_is_of_secret(link, secret) for secret in _accepted_secrets(node)):
         kept = {name: text for name, text in link.settings.items() if name == _HOSTNAME_CHECK}
         return StandbyLink(link.servers, {**kept, "security.protocol": "SASL_SSL", "sasl.mechanism": "PLAIN", SHARED_SECRET: "true"})
     secrets = {name: text for name, text in link.settings.items() if name in SECRET_SETTINGS}
-    key = node[DELEGATION_TOKEN_SECRET_KEY]
-    if not secrets or not key or find_spec("cryptography") is None:
+    if not secrets or find_spec("cryptography") is None:
         return link
     public = {name: text for name, text in link.settings.items() if name not in secrets}
+    key = node[DELEGATION_TOKEN_SECRET_KEY]
+    if not key:
+        key = generated_key or keys.latest()
+        public[KEY_ID] = id_of(key)
     # The other settings are authenticated too, so that the passwords cannot be moved to a link without TLS.
     encrypted = _cipher(key).encrypt(_encoded(secrets), [_encoded(public)])
     return StandbyLink(link.servers, {**public, ENCRYPTED: base64.b64encode(encrypted).decode()})
 
 
-def replacement(stored: StandbyLink | None, configured: StandbyLink, node: Settings) -> StandbyLink:
+def replacement(stored: StandbyLink | None, configured: StandbyLink, node: Settings, keys: LinkKeys) -> StandbyLink:
     """Like `protected`, for the link in a node's settings. The context of `--standby-of` may still have a retired password of `admin`."""
     credentials = _plain_credentials(configured)
     if stored is not None and stored.uses_shared_secret and credentials is not None and credentials[0] == ADMIN_USER:
         return stored._replace(servers=configured.servers)
-    return protected(configured, node)
+    return protected(configured, node, keys)
 
 
-def opened(link: StandbyLink, node: Settings) -> StandbyLink:
+def opened(link: StandbyLink, node: Settings, keys: LinkKeys) -> StandbyLink:
     """A stored link with its credentials. Raises SettingError if this node does not have them."""
     if link.uses_shared_secret:
         if not node[CLUSTER_SECRET_FOLDER]:
@@ -81,18 +90,42 @@ def opened(link: StandbyLink, node: Settings) -> StandbyLink:
     if ENCRYPTED not in link.settings:
         return link
     public = {name: text for name, text in link.settings.items() if name != ENCRYPTED}
-    keys = [node[DELEGATION_TOKEN_SECRET_KEY], *(secret.token_secret for secret in _accepted_secrets(node))]
-    if find_spec("cryptography") is not None:
-        from cryptography.exceptions import InvalidTag
+    key_id = public.get(KEY_ID)
+    candidates = [node[DELEGATION_TOKEN_SECRET_KEY], *(secret.token_secret for secret in _accepted_secrets(node))]
+    if key_id is not None:
+        candidates = [keys.find(key_id)]
+    if find_spec("cryptography") is None:
+        raise SettingError("the stored credentials for the other cluster cannot be decrypted until you install odradek[security]")
+    from cryptography.exceptions import InvalidTag
 
-        for key in filter(None, keys):
-            with suppress(InvalidTag, ValueError):
-                secrets = json.loads(_cipher(key).decrypt(base64.b64decode(link.settings[ENCRYPTED]), [_encoded(public)]))
-                return StandbyLink(link.servers, {**public, **secrets})
+    for key in filter(None, candidates):
+        with suppress(InvalidTag, ValueError):
+            secrets = json.loads(_cipher(key).decrypt(base64.b64decode(link.settings[ENCRYPTED]), [_encoded(public)]))
+            public.pop(KEY_ID, None)
+            return StandbyLink(link.servers, {**public, **secrets})
+    if key_id is not None:
+        raise SettingError(
+            f"the stored credentials for the other cluster cannot be decrypted, because this node's {FILE_NAME} lacks their key. "
+            "It gets the key from any running node that has it. If none has, run `odradek standby rejoin`"
+        )
     raise SettingError(
         f"the stored credentials for the other cluster cannot be decrypted with this node's {DELEGATION_TOKEN_SECRET_KEY.name}. "
         "Give all nodes the same key, and run `odradek standby rejoin` if it has changed"
     )
+
+
+def require_current_secret(accepted_ids: Iterable[str], fork: Json) -> None:
+    """Raises RequestRefused if the primary that has answered FORK has retired one of the secrets that a standby accepts."""
+    if retired := [secret_id for secret_id in accepted_ids if secret_id in fork.get("retired_secrets", ())]:
+        raise RequestRefused(
+            ErrorCode.POLICY_VIOLATION,
+            f"The primary has retired secret {retired[0]}, whose passwords this cluster still accepts. On each machine, run "
+            "`odradek cluster secret add` with the primary's cluster.secret, then `use --force` and `retire --force`, and restart it.",
+        )
+
+
+def accepted_ids(node: Settings) -> list[str]:
+    return [secret.id for secret in _accepted_secrets(node)]
 
 
 def _accepted_secrets(node: Settings) -> list[ClusterSecret]:

@@ -153,7 +153,7 @@ class PartitionCopy:
             self._on_change(self.partition)
 
     async def _reject(self, first_offset: int, halting_condition: str) -> None:
-        """The primary lacks records from `first_offset` on. A standby with a point halts. Any other saves them, and copies the log again."""
+        """The primary lacks records from `first_offset` on. A standby with a point halts. Any other saves them and empties the log."""
         if standby_state(self._parts.image).has_point:
             self.condition = halting_condition
         else:

@@ -22,6 +22,8 @@ from odradek.broker.quorum.metadata_publisher import MetadataPublisher
 from odradek.broker.quorum.producer_ids import ProducerIdSource
 from odradek.broker.replicas.registry import PartitionRegistry
 from odradek.broker.requests.purgatory import Purgatory
+from odradek.broker.standby.link_keys import LinkKeys
+from odradek.config.broker.precedence import metadata_log_directory
 from odradek.config.broker.table import SASL_JAAS_CONFIG
 from odradek.config.settings import Settings
 from odradek.config.topic.followed_defaults import followed_defaults
@@ -71,6 +73,10 @@ class StandbyParts:
     @property
     def image(self) -> MetadataImage:
         return self.metadata.image
+
+    @property
+    def link_keys(self) -> LinkKeys:
+        return LinkKeys(self.logs.filesystem, metadata_log_directory(self.configuration.static))
 
     async def query_broker(self, broker_id: int, query: Json) -> Json:
         """Query a broker of this cluster. Raises one of `CALL_ERRORS`."""

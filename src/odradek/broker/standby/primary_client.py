@@ -34,7 +34,7 @@ class PrimaryClient:
 
     def __init__(self, parts: StandbyParts, link: StandbyLink, known_servers: Callable[[], str] = str) -> None:
         """`known_servers` returns the primary's brokers, in case those of the link are gone. Raises SettingError if it is unusable."""
-        link = self._link = opened(link, parts.configuration.static)
+        link = self._link = opened(link, parts.configuration.static, parts.link_keys)
         self._known_servers = known_servers
         self._client = PeerClient(_network_of(parts, link), CLIENT_ID)
         self._turn = parts.node_id

@@ -76,14 +76,14 @@ class StandbyService:
         if link is not None:
             link.check()
             require_protection(link, self.parts.configuration.static)
-            link_protection.protected(link, self.parts.configuration.static).check()
+            link_protection.protected(link, self.parts.configuration.static, self.parts.link_keys).check()
             self.parts.controller.after_activation = partial(self._configured_records, link)
 
     def _configured_records(self, link: StandbyLink) -> list[MetadataRecord]:
         image = self.parts.controller.controller.image
         stored_text = stored.standby_values(image).get(stored.LINK)
         stored_link = None if stored_text is None else StandbyLink.from_text(stored_text)
-        protected = link_protection.replacement(stored_link, link, self.parts.configuration.static)
+        protected = link_protection.replacement(stored_link, link, self.parts.configuration.static, self.parts.link_keys)
         commands = StandbyCommands(image=image, cluster_id=self.parts.cluster_id, now_ms=self.parts.clock.now_ms())
         records = commands.on_activation(link, protected)
         if not records and standby_state(image) is NO_STATE:

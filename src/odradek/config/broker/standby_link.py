@@ -20,6 +20,8 @@ LINK_LENGTH_MAX: Final = 30_000
 # A stored link has one of these settings instead of its credentials (`broker/standby/link_protection.py`).
 SHARED_SECRET: Final = "odradek.shared.secret"
 ENCRYPTED: Final = "odradek.encrypted"
+# The id of the generated key with which a link is encrypted, if the settings have no key.
+KEY_ID: Final = "odradek.key.id"
 _CREDENTIALS: Final = ("sasl.password", "ssl.keystore.key", "ssl.keystore.password", "ssl.key.password")
 SECRET_SETTINGS: Final = (*_CREDENTIALS, "sasl.jaas.config", "ssl.truststore.password", "sasl.oauthbearer.client.credentials.client.secret")
 _CERTIFICATE_SETTINGS: Final = ("ssl.keystore.location", "ssl.keystore.key", "ssl.keystore.certificate.chain")
