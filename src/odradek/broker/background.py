@@ -148,7 +148,7 @@ CALLBACKS: Final[Mapping[str, Failure]] = {
     "broker.server.configure": Failure(GIVEN_UP, "limits for host names apply after the next settings change"),
     "broker.share_state.persister.spawn": Failure(GIVEN_UP, "nothing: the call forgets a finished task"),
     "broker.tiering.tiered_storage._begin": Failure(GIVEN_UP, "nothing: the callback only cleans up"),
-    "broker.standby.driver._run_all": Failure(RAISED, "the other duties of the role end, and the standby task restarts"),
+    "broker.standby.term.run_all": Failure(RAISED, "the other duties of the role end, and the standby task restarts"),
     "broker.standby.holds.hold": Failure(GIVEN_UP, "some partitions commit nothing until their next leader epoch or the next hold"),
     "broker.tracing.tracer.poll": Failure(GIVEN_UP, "one trace continues after its client has left"),
     "broker.transactions.coordinator._retry_later": Failure(GIVEN_UP, "one transaction marker, until its coordinator is reloaded"),

@@ -11,7 +11,9 @@ from unittest.mock import patch
 from odradek.broker.standby import copies, partition_copy, snapshots
 from odradek.broker.standby.driver import RoleDriver
 from odradek.broker.standby.holds import Holds
+from odradek.broker.standby.primary_duties import PrimaryDuties
 from odradek.broker.standby.roles import ReplicaRoles
+from odradek.broker.standby.term import TermContext
 from odradek.metadata.standby_offsets import EMPTY_POINT
 from odradek.metadata.standby_state import standby_state
 from odradek.protocol.internal_records.metadata import RemoveAccessControlEntryRecord, RemoveUserScramCredentialRecord
@@ -76,7 +78,7 @@ def results_are_read_earlier_than_their_offsets() -> AbstractContextManager[obje
 
 @contextmanager
 def planned_switch_does_not_stop_the_writes() -> Iterator[None]:
-    command, take = RoleDriver._command, snapshots.Snapshots.take
+    command, take = TermContext.command, snapshots.Snapshots.take
     switch_numbers = [0]
 
     async def only_note(self, operation, primary_id, **arguments):
@@ -88,7 +90,7 @@ def planned_switch_does_not_stop_the_writes() -> Iterator[None]:
     async def claim_to_be_final(self, query):
         return await take(self, query) | {"final_switch": switch_numbers[-1]}
 
-    with patch.object(RoleDriver, "_command", only_note), patch.object(snapshots.Snapshots, "take", claim_to_be_final):
+    with patch.object(TermContext, "command", only_note), patch.object(snapshots.Snapshots, "take", claim_to_be_final):
         yield
 
 
@@ -247,7 +249,7 @@ def lease_is_renewed_only_after_a_complete_snapshot() -> AbstractContextManager[
 
 
 def restored_predecessor_is_not_watched() -> AbstractContextManager[object]:
-    return patch.object(RoleDriver, "_watch_predecessor", _do_nothing)
+    return patch.object(PrimaryDuties, "_watch_predecessor", _do_nothing)
 
 
 # The guarantee that each bug breaks, and a plan in which that shows soon.

@@ -10,11 +10,12 @@ from typing import Final, final
 
 from odradek.broker.standby import link_protection
 from odradek.broker.standby.copies import Copies
-from odradek.broker.standby.driver import RETRY_S, RoleDriver, Term, TermEnded
+from odradek.broker.standby.driver import RoleDriver
 from odradek.broker.standby.link_keeper import LinkKeeper
 from odradek.broker.standby.parts import StandbyParts, wait_for_event
 from odradek.broker.standby.primary_client import PrimaryClient
 from odradek.broker.standby.snapshots import Snapshots
+from odradek.broker.standby.term import RETRY_S, Term, TermEnded
 from odradek.broker.standby.trouble_reports import report_trouble
 from odradek.config.broker.roles import is_broker, is_controller
 from odradek.config.broker.standby_link import StandbyLink, configured_link, require_protection
