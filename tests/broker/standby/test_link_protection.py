@@ -98,13 +98,14 @@ def test_nodes_without_a_configured_key_share_a_generated_one(is_configured):
         if not is_configured:
             await pair.west.command(standby.FOLLOW, servers=f"east-1:{USERS_PORT}", settings=link_settings("secret"))
         await pair.west.catch_up()
+        key_id = StandbyLink.from_text(links_of(pair.west.image)[0]).settings[KEY_ID]
         for node in pair.west.nodes:
+            while not all(LinkKeys(holder.disk.mount(), "/data").find(key_id) for holder in pair.west.nodes):
+                await asyncio.sleep(1)
             await node.stop()
             node.disk.mount().unlink(f"/data/{FILE_NAME}")
             await node.start()
             await pair.west.until_whole()
-            while not node.disk.mount().exists(f"/data/{FILE_NAME}"):
-                await asyncio.sleep(1)
             await write(pair.east, node.name)
             await pair.west.catch_up()
 

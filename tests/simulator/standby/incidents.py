@@ -22,6 +22,7 @@ from odradek.metadata.standby_state import standby_state
 from odradek.protocol.standby import StandbyStatus
 from tests.simulator.checkers.history import BrokenPromise
 from tests.simulator.machine.disk import CAPACITY_BYTES_DEFAULT, CrashKind
+from tests.simulator.machine.node import LOG_DIRECTORY, SimulatedNode
 from tests.simulator.machine.world import World
 from tests.simulator.standby import checks
 from tests.simulator.standby.faults import Faults
@@ -137,6 +138,8 @@ class Incidents:
             await follower.catch_up()
         before = {partition: await primary.read(partition) for partition in partitions}
         await primary.nodes[0].crash(CrashKind.POWER)
+        if not primary.store and self._rng.random() < 0.5:
+            _lose_earlier_segment(primary.nodes[0], self._rng.choice(partitions), self._rng)
         await primary.start()
         started_ms = self._world.around.clock.now_ms()
         after = {partition: await primary.read(partition) for partition in partitions}
@@ -150,6 +153,21 @@ class Incidents:
             await checks.check_lost_by_primary_saved(follower, before, after)
             await checks.check_equal(primary, follower)
         self._counts["power losses of a followed single node"] += 1
+
+
+def _lose_earlier_segment(node: SimulatedNode, partition: TopicPartition, rng: random.Random) -> None:
+    """Leave the disk as a power loss does that comes before the flush of a rolled segment. Few seeds would hit that moment."""
+    filesystem, directory = node.disk.mount(), f"{LOG_DIRECTORY}/{partition}"
+    segments = sorted(name for name in filesystem.list_names(directory) if name.endswith(".log"))
+    if len(segments) < 2:
+        return
+    name = rng.choice(segments[:-1])
+    filesystem.unlink(f"{directory}/{name}")
+    path = f"{LOG_DIRECTORY}/recovery-point-offset-checkpoint"
+    lines = filesystem.read_bytes(path).decode().splitlines()[2:] if filesystem.exists(path) else []
+    prefix = f"{partition.topic} {partition.partition} "
+    entries = [*(line for line in lines if not line.startswith(prefix)), f"{prefix}{int(name.removesuffix('.log'))}"]
+    filesystem.write_bytes(path, "\n".join(["0", str(len(entries)), *entries, ""]).encode(), sync=True)
 
 
 async def _write(region: Region, partition: TopicPartition, values: Sequence[str]) -> None:

@@ -252,6 +252,10 @@ def restored_predecessor_is_not_watched() -> AbstractContextManager[object]:
     return patch.object(PrimaryDuties, "_watch_predecessor", _do_nothing)
 
 
+def snapshots_omit_the_gaps_of_the_primary() -> AbstractContextManager[object]:
+    return patch.object(snapshots, "encode_gaps", lambda _: [])
+
+
 # The guarantee that each bug breaks, and a plan in which that shows soon.
 BROKEN_BY: Mapping[Plant, tuple[str, StandbyPlan]] = {
     high_watermarks_are_not_held: (checks.CAUSALITY, FAST_CLIENTS),
@@ -269,6 +273,7 @@ BROKEN_BY: Mapping[Plant, tuple[str, StandbyPlan]] = {
     promotion_does_not_save_compacted_logs: (checks.COPIED_SAVED, OLD_POINT),
     rejoin_after_a_power_loss_saves_nothing: (checks.DIVERGENT_SAVED, replace(OLD_POINT, power_loss_ratio=1)),
     standby_truncates_without_saving: (checks.LOST_SAVED, replace(PLANNED, ends_with_power_loss=True)),
+    snapshots_omit_the_gaps_of_the_primary: (checks.LOST_SAVED, replace(PLANNED, ends_with_power_loss=True)),
     standby_keeps_deleted_acls: (checks.SAME_CONTENTS, replace(SEPARATION, is_secured=True)),
     standby_keeps_deleted_users: (checks.ROTATION_COVERS, replace(OUTAGE, is_secured=True, incidents=(Incident.ROTATION,))),
     promoted_cluster_reports_its_transaction_log_as_empty: (checks.SAME_CONTENTS, PLANNED),
