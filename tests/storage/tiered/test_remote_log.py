@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from odradek.protocol.internal_records.storage import RemoteLogSegmentMetadataRecord
 from odradek.storage.tiered.remote_log import RemoteLog
 from odradek.storage.tiered.remote_segment import SegmentState, segment_of
@@ -119,3 +121,23 @@ def test_custom_metadata_of_the_store_is_kept_until_the_end() -> None:
     leaving = finished.updated(finished.update_record(SegmentState.DELETE_STARTED, broker_id=LEADER, now_ms=6))
 
     assert (leaving.custom_metadata, leaving.event_timestamp_ms, leaving.state) == (b"where", 6, SegmentState.DELETE_STARTED)
+
+
+def test_replay_compares_no_segment_with_the_earlier_ones() -> None:
+    comparisons = []
+
+    class CountedId(bytes):
+        __hash__ = bytes.__hash__
+
+        def __ne__(self, other: object) -> bool:
+            return not self == other
+
+        def __eq__(self, other: object) -> bool:
+            comparisons.append(other)
+            return super().__eq__(other)
+
+    segments = [remote_segment(number, 100 * number, 100 * number + 99) for number in range(200)]
+    log = remote_log(*(replace(segment, segment_id=CountedId(segment.segment_id)) for segment in segments))
+
+    assert len(log.segments(0)) == len(segments)
+    assert len(comparisons) <= 10 * len(segments)

@@ -137,9 +137,9 @@ class RemoteLog:
                 case SegmentState.COPY_FINISHED:
                     epoch.refer(segment.segment_id, start_offset, segment.end_offset_of(leader_epoch))
                 case SegmentState.DELETE_FINISHED:
-                    epoch.forget(segment.segment_id)
+                    epoch.forget(segment.segment_id, start_offset)
                 case _:
-                    epoch.set_aside(segment.segment_id)
+                    epoch.set_aside(segment.segment_id, start_offset)
         if segment.state is SegmentState.DELETE_FINISHED:
             del self._segments[segment.segment_id]
         else:
@@ -177,7 +177,7 @@ class _EpochSegments:
         A new leader may copy the same records with other segment boundaries, and the old leader may finish its copy later. An extent that
         lies within another is set aside, because `floor` would return it for the offsets after its end. (In Apache Kafka it hides them.)
         """
-        self._remove(segment_id)
+        self.forget(segment_id, start_offset)
         extents = self._extents
         while extents and extents[-1].start_offset >= start_offset and (self.highest_offset or 0) <= end_offset:
             self._aside[extents.pop().segment_id] = None
@@ -191,19 +191,21 @@ class _EpochSegments:
             extents.insert(index, _Extent(start_offset, end_offset, segment_id))
         self.highest_offset = end_offset if self.highest_offset is None else max(self.highest_offset, end_offset)
 
-    def set_aside(self, segment_id: Uuid) -> None:
+    def set_aside(self, segment_id: Uuid, start_offset: int) -> None:
         """Hide the segment from readers."""
-        self._remove(segment_id)
+        self.forget(segment_id, start_offset)
         self._aside[segment_id] = None
 
-    def forget(self, segment_id: Uuid) -> None:
-        self._remove(segment_id)
-
-    def _remove(self, segment_id: Uuid) -> None:
+    def forget(self, segment_id: Uuid, start_offset: int) -> None:
+        """Every record of a replay calls this, so it must not scan the extents."""
         if segment_id in self._aside:
             del self._aside[segment_id]
-        else:
-            self._extents = [extent for extent in self._extents if extent.segment_id != segment_id]
+            return
+        extents = self._extents
+        for index in range(bisect_left(extents, start_offset, key=_start_of), bisect_right(extents, start_offset, key=_start_of)):
+            if extents[index].segment_id == segment_id:
+                del extents[index]
+                return
 
 
 def _start_of(place: RemoteSegment | _Extent) -> int:
