@@ -4,6 +4,7 @@
 
 One PostgreSQL source has nine tables, each with a view. Half of the sinks copy a table and half a view, into a second database.
 `--beside` runs another installation's platform at the same time. The figures include child processes, but not the database.
+Each of the two phases settles for 35 seconds before its measurement, so a run takes about five minutes. Progress goes to standard error.
 """
 
 from __future__ import annotations
@@ -35,6 +36,10 @@ DAY_S: Final = 86_400
 SERVERS: Final = ("registry", "connect", "sql", "console", "rest")
 
 
+def print_progress(step: str) -> None:
+    print(f"{time.strftime('%H:%M:%S')} {step}", file=sys.stderr, flush=True)
+
+
 class Platform:
     def __init__(self, name: str, python: str, database: Postgres, stack: ExitStack) -> None:
         self.name, self._database = name, database
@@ -62,6 +67,7 @@ class Platform:
     def create_sinks(self) -> None:
         source, target = f"{self.name}_source", f"{self.name}_target"
         url = f"postgresql://{self._database.user}@127.0.0.1:{self._database.port}"
+        print_progress(f"{self.name}: creating the source and {TABLES} views")
         self._database.run([f"CREATE DATABASE {source}", f"CREATE DATABASE {target}"])
         tables = [f"CREATE TABLE t{number} (id int PRIMARY KEY, n int); INSERT INTO t{number} VALUES (1, 0)" for number in range(TABLES)]
         self._database.run(tables, source)
@@ -70,10 +76,13 @@ class Platform:
             self.wait_until_accepted(f"SELECT * FROM {self.name}.t{number}")
             self.sql(f"CREATE MATERIALIZED VIEW v{number} AS SELECT id, SUM(n) AS n FROM {self.name}.t{number} GROUP BY id")
         for number in range(SINKS):
+            if number % 10 == 0:
+                print_progress(f"{self.name}: created {number} of {SINKS} sinks")
             relation = f"v{number // 2 % TABLES}" if number % 2 else f"{self.name}.t{number // 2 % TABLES}"
             self.sql(f"CREATE SINK s{number} FROM {relation} INTO '{url}/{target}' WITH (TABLE_NAME = 'copy{number}')")
 
     def wait_for_sinks(self) -> None:
+        print_progress(f"{self.name}: waiting until all sinks are RUNNING")
         wait(lambda: [row[3] for row in self.sql("SHOW SINKS")] == ["RUNNING"] * SINKS, "the sinks")
 
     def staleness_s(self) -> list[float]:
@@ -97,12 +106,14 @@ def written_bytes(process_id: int) -> int:
 
 
 def print_idle_cost(phase: str, platforms: Sequence[Platform], seconds: float) -> None:
+    print_progress(f"{phase}: settling for {SETTLE_S} s")
     time.sleep(SETTLE_S)
     processes = {}
     for platform in platforms:
         processes[platform.name, "total"] = platform.process.pid
         processes |= {(platform.name, server): process_listening_on(platform.ports[server]) for server in ("node", "connect", "sql")}
     before = {key: (cpu_s(process_id), written_bytes(process_id)) for key, process_id in processes.items()}
+    print_progress(f"{phase}: measuring for {seconds:g} s")
     time.sleep(seconds)
     for (name, part), process_id in processes.items():
         before_s, before_bytes = before[name, part]
