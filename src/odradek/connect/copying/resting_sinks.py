@@ -101,16 +101,9 @@ class RestingSinks:
         return task
 
     async def _watch(self, key: _ClientKey) -> None:
-        sinks, now_s = self._sinks[key], asyncio.get_running_loop().time
         try:
             async with Admin(settings=dict(key)) as admin:
-                watch, used_s = InputWatch(admin), now_s()
-                while sinks or now_s() - used_s < _UNUSED_S_MAX:
-                    if sinks:
-                        used_s = now_s()
-                        async with asyncio.timeout(CHECK_S_MAX):
-                            await self._check(watch, list(sinks), used_s)
-                    await asyncio.sleep(CHECK_INTERVAL_S)
+                await self._check_until_unused(InputWatch(admin), self._sinks[key])
         except Exception as error:  # each sink meets the error in its own round, and reports it
             log.debug("cannot watch the topics of resting sinks", extra={"reason": str(error) or type(error).__name__})
             # A sink whose own round succeeds rests again immediately.
@@ -118,6 +111,17 @@ class RestingSinks:
         finally:
             for sink in self._sinks.pop(key):
                 sink.end(must_wake=True)
+
+    async def _check_until_unused(self, watch: InputWatch, sinks: set[_Sink]) -> None:
+        """Sinks join and leave the set meanwhile."""
+        now_s = asyncio.get_running_loop().time
+        used_s = now_s()
+        while sinks or now_s() - used_s < _UNUSED_S_MAX:
+            if sinks:
+                used_s = now_s()
+                async with asyncio.timeout(CHECK_S_MAX):
+                    await self._check(watch, list(sinks), used_s)
+            await asyncio.sleep(CHECK_INTERVAL_S)
 
     async def _check(self, watch: InputWatch, sinks: Sequence[_Sink], now_s: float) -> None:
         now_ms = wall_clock_ms()
