@@ -5,6 +5,7 @@ from contextlib import closing
 
 import pytest
 
+from odradek import sql
 from odradek.cli.main import main
 from odradek.client.blocking import Admin, Producer
 from tests.connect.cdc.repair.test_topic_repair import copies as copies
@@ -55,6 +56,13 @@ def test_delete_names_the_slot_that_it_keeps(copies, connect):
     assert statement in connect("delete", name, "--dry-run").err
     printed = connect("delete", name, "--yes")
     assert (printed.out, statement in printed.err) == (f"deleted {name}\n", True)
+
+
+def test_drop_connector_names_the_slot_that_it_keeps(copies, worker):
+    copies.start()
+    with sql.connect(bootstrap=copies.bootstrap, settings={"ksql.connect.url": worker.url}) as session:
+        (warning,) = session.execute(f'DROP CONNECTOR "{copies.shop.name}"').warnings
+    assert warning.endswith("SELECT pg_drop_replication_slot('debezium');")
 
 
 def test_status_warns_of_moved_rows_until_they_are_written_again(copies, connect):

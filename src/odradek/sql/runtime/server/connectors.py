@@ -33,6 +33,7 @@ from odradek.sql.runtime.server.settings import (
     SqlSettings,
     hidden,
 )
+from odradek.web.clients.connect import kept_slot_warning
 from odradek.web.exchange import exchanged
 
 
@@ -65,6 +66,7 @@ class Connectors:
         return {"@type": "connector_info", "info": info}
 
     async def drop(self, statement: DropConnector) -> Entity:
+        slot_warning = kept_slot_warning(statement.name, await self._slot(statement.name))
         try:
             await self.call("drop connector", "DELETE", "connectors", statement.name)
         except ConnectFailed as error:
@@ -72,7 +74,18 @@ class Connectors:
                 raise
             return {"@type": "warning_entity", "message": f"Connector '{statement.name}' does not exist."}
         self._permissions.caller.audit("DELETE", "CONNECTOR", statement.name)
-        return {"@type": "drop_connector", "connectorName": statement.name}
+        warnings = [{"message": slot_warning}] if slot_warning else []
+        return {"@type": "drop_connector", "connectorName": statement.name, "warnings": warnings}
+
+    async def _slot(self, connector: str) -> dict[str, Any]:
+        """The replication slot of a PostgreSQL source. It is empty for another connector, and for a worker without the route."""
+        try:
+            return dict(await self.call("drop connector", "GET", "connectors", connector, "slot") or {})
+        except ConnectFailed:
+            return {}
+        except Unavailable as error:
+            # The database may hang while the worker responds.
+            return {"problem": str(error)}
 
     async def list(self, scope: str | None) -> Entity:
         found = await self.call("list connectors", "GET", "connectors", query="?expand=status&expand=info")
