@@ -1,11 +1,15 @@
 """The sample of recent rows, and the budget of whole checks. test_real_copies.py restores and alters real targets."""
 
 import random
+from types import SimpleNamespace
 
 import pytest
 
 from odradek.connect.copying.background_checks import whole_interval_s
+from odradek.connect.copying.check import restore_delays
+from odradek.connect.copying.copies import Copies, SinkMemory
 from odradek.connect.copying.recent_rows import PART_KEYS_MAX, RecentRows
+from odradek.connect.copying.session import _INSPECTIONS_PER_S
 from odradek.connect.copying.withheld import EXTRA_ROW_PREFIX
 from tests.sampling import random_seed
 
@@ -48,3 +52,22 @@ def test_sample_omits_the_extra_row_that_a_repair_has_deleted():
 def test_whole_checks_take_a_hundredth_of_the_time_within_their_limits():
     assert [whole_interval_s(duration_s, finds_rows=True) for duration_s in (0.1, 60, 3_600)] == [600, 6_000, 86_400]
     assert whole_interval_s(0.1, finds_rows=False) == 40
+
+
+def test_large_sink_inspects_its_latest_copy_every_ten_seconds_and_the_others_in_turn():
+    copies = Copies(None, None, None, None, SinkMemory())
+    copies.by_relation = {f"t{number}": SimpleNamespace(number=number, written_ms=number == 250) for number in range(300)}
+    inspected = [copies._next_to_inspect().number for _ in range(180 * _INSPECTIONS_PER_S)]
+    window = 10 * _INSPECTIONS_PER_S
+    assert all(250 in inspected[start : start + window] for start in range(len(inspected) - window))
+    assert set(inspected) == set(range(300))
+
+
+def test_check_warns_of_the_restores_that_take_longer_than_a_minute_to_notice():
+    def warnings(table_count, *, can_find):
+        target = SimpleNamespace(can_find=lambda _: can_find)
+        return " ".join(map(str, restore_delays(target, range(table_count))))
+
+    assert warnings(100, can_find=True) == ""
+    assert "with 250 tables, the sink needs up to 3 minutes" in warnings(250, can_find=True)
+    assert "40 seconds to 24 hours" in warnings(1, can_find=False)

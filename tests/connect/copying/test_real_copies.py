@@ -384,9 +384,11 @@ def test_copy_of_a_view_has_a_primary_key_and_continues_after_a_long_key_and_a_n
             stack.sql(f"CREATE MATERIALIZED VIEW {view} AS SELECT url, count(*) AS n FROM {source.name}.hits GROUP BY url")
             sink = stack.sink(view, target)
             sink.await_equal(source, target, pair)
-            assert ("PRIMARY KEY",) in target.run(
-                f"SELECT constraint_type FROM information_schema.table_constraints WHERE table_name = '{view}'"
+            key_columns = (
+                "SELECT column_name FROM information_schema.table_constraints JOIN information_schema.key_column_usage "
+                f"USING (constraint_name, table_name) WHERE table_name = '{view}' AND constraint_type = 'PRIMARY KEY'"
             )
+            assert target.rows(key_columns) == [("url",)]
             source.run("INSERT INTO hits (url) SELECT string_agg(md5(n::text), '') FROM generate_series(1, 100) n")
             source.run("INSERT INTO hits (url) VALUES ('/'), (NULL)")
             sink.await_equal(source, target, pair)
@@ -398,6 +400,53 @@ def test_copy_of_a_view_has_a_primary_key_and_continues_after_a_long_key_and_a_n
     finally:
         if kind == "mariadb":
             target.run("SET GLOBAL innodb_force_primary_key = OFF")
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_narrowed_column_gets_only_the_values_that_it_keeps(stack, kind):
+    source, target = stack.database("postgresql"), stack.database(kind)
+    source.run("CREATE TABLE items (id int PRIMARY KEY, price numeric(12,2))", "INSERT INTO items SELECT n, 5 FROM generate_series(1, 3) n")
+    retyping = "ALTER TABLE items ALTER price TYPE numeric({})" if kind == "postgresql" else "ALTER TABLE items MODIFY price decimal({})"
+    with stack.following(source):
+        sink = stack.sink(f"{source.name}.items", target)
+        sink.await_status("streaming")
+        target.run(retyping.format("12,0"))
+        source.run("UPDATE items SET price = CASE id WHEN 1 THEN 20 WHEN 2 THEN 19.49 END")
+        sink.await_equal(source, target, "SELECT * FROM items WHERE id <> 2")
+        assert target.rows("SELECT price FROM items WHERE id = 2") == [(5,)]
+        sink.await_status("differs", "1 row is missing or outdated in the target, because the target's column price has the type")
+        target.run(retyping.format("12,2"))
+        sink.await_equal(source, target, "SELECT * FROM items")
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_blocked_table_holds_up_only_the_tables_with_foreign_keys(stack, kind):
+    source, target = stack.database("postgresql"), stack.database(kind)
+    names = ("broken", "child", "unrelated")
+    for name in names:
+        source.run(f"CREATE TABLE {name} (id int PRIMARY KEY, n int)", f"INSERT INTO {name} VALUES (1, 0)")
+    queries = [f"SELECT * FROM {name}" for name in names]
+    with stack.following(source):
+        sink = stack.sink(f"SOURCE {source.name}", target)
+        sink.await_equal(source, target, *queries)
+        if kind == "postgresql":
+            target.run(
+                "ALTER TABLE child ADD FOREIGN KEY (id) REFERENCES broken",
+                "CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN DELETE FROM absent; RETURN new; END'",
+                "CREATE TRIGGER audit BEFORE INSERT ON broken FOR EACH ROW EXECUTE FUNCTION audit()",
+            )
+        else:
+            target.run("CREATE TRIGGER audit BEFORE INSERT ON broken FOR EACH ROW DELETE FROM absent")
+        source.run("; ".join(f"INSERT INTO {name} VALUES (2, 0)" for name in names))
+        sink.await_status("blocked", "broken cannot be written")
+        sink.await_equal(source, target, "SELECT * FROM unrelated")
+        source.run("UPDATE unrelated SET n = 1; UPDATE child SET n = 1")
+        sink.await_equal(source, target, "SELECT * FROM unrelated")
+        if kind == "postgresql":
+            assert target.rows("SELECT * FROM child") == [(1, 0)]
+        target.run("CREATE TABLE absent (n int)")
+        sink.await_equal(source, target, *queries)
+        sink.await_status("streaming")
 
 
 def make_released(stack, sink):
@@ -441,7 +490,7 @@ def test_sinks_check_their_copies_and_repair_or_report_what_they_find(stack):
         for target in targets:
             narrowed = sinks["narrowed", target]
             narrowed.await_status("differs", "was altered in the target, and its column price")
-            assert "1 row still differs after the repair" in narrowed.differences("repair")["public.narrowed"]
+            assert "1 row is missing or outdated" in narrowed.differences("repair")["public.narrowed"]
             target.run(retypings[target].format("12,2"))
         for (name, target), sink in sinks.items():
             sink.await_equal(source, target, f"SELECT id, price FROM {name}")

@@ -130,7 +130,7 @@ async def apply(target, table, upserts=(), deletes=(), state="state"):
 
 
 async def assert_has(target, table, rows):
-    if target.finds_rows and (scanned := [pair async for page in target.scan(table) for pair in page][:30]):
+    if target.can_find(table) and (scanned := [pair async for page in target.scan(table) for pair in page][:30]):
         assert await target.find(table, [key for key, _ in scanned]) == scanned
     form, keys = target.stored_form(table), KeyText(table)
     found = [stored async for page in target.scan(table) for _, stored in page]
@@ -243,6 +243,40 @@ def test_a_copy_follows_a_decimal_that_grows_beyond_eighteen_digits(clickhouse_u
             await migrate(target, narrow, wide, [(1, Decimal("1.2500"))], retyped=[(amount, wide.columns[1])])
 
     asyncio.run(play())
+
+
+@pytest.mark.parametrize("kind", ["search", "redis", "cluster"])
+def test_fields_of_the_targets_owner_are_no_difference_and_survive_a_repair(kind, request):
+    url, table = request.getfixturevalue(f"{kind}_url"), table_of(("id",), id=INT, a=TEXT, b=TEXT)
+    name, rows = table.name.name, [(1, "x", None), (2, "y", "z")]
+
+    def redis(*command):
+        with Redis.from_url(url.partition("?")[0], decode_responses=True) as client:
+            return client.execute_command(*command)
+
+    def set_field(field, value):
+        if kind == "search":
+            http(url, "POST", f"/{name}/_update/1", json={"doc": {field: value}})
+        else:
+            redis("HSET", f"{name}:1", field, value)
+
+    async def play():
+        async with opened(url) as target:
+            await target.create(table, "first")
+            await apply(target, table, rows)
+            set_field("note", "own")
+            await assert_has(target, table, rows)
+            set_field("a", "edited")
+            set_field("b", "edited")
+            if kind != "search":
+                redis("SET", f"{name}:3", "not a hash")
+            assert not await target.repair(RowBatch(table, [rows[0], (3, None, "new")], [(2,)]))
+            await target.commit({table.name: "repaired"})
+            await assert_has(target, table, [rows[0], (3, None, "new")])
+
+    asyncio.run(play())
+    stored = http(url, "GET", f"/{name}/_source/1").json() if kind == "search" else redis("HGETALL", f"{name}:1")
+    assert stored["note"] == "own"
 
 
 def test_a_replaced_task_neither_commits_nor_overwrites(url):

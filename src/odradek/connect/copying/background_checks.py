@@ -116,7 +116,7 @@ class BackgroundChecks:
 
     async def recall_recent_rows(self, copy: TableCopy) -> None:
         """Fill the sample from the topic before a session's first write. The target may have been restored since the last session."""
-        if not (self._target.finds_rows and self._can_check(copy)):
+        if not (self._target.can_find(copy.table) and self._can_check(copy)):
             return
         last_records: dict[bytes | None, ConsumerRecord] = {}
         for partition, start in (await self._topics.starts([copy.relation.topic])).items():
@@ -128,6 +128,7 @@ class BackgroundChecks:
                 offset = next_offset_of(read)
         for record in sorted(last_records.values(), key=lambda record: record.timestamp_ms)[-PART_KEYS_MAX:]:
             copy.recent_rows.add(copy.decoder.decode([record]).changes)
+            copy.written_ms = record.timestamp_ms
         copy.recent_rows.on_checked()
 
     async def check_quickly(self, copy: TableCopy) -> None:
@@ -165,7 +166,7 @@ class BackgroundChecks:
         changes = [change for change in copy.recent_rows.changes if not copy.withholds(change)]
         copy.recent_rows.on_checked()
         # Two record keys can be one row of such a copy.
-        if not changes or not self._target.finds_rows or copy.state.has_key_spellings:
+        if not changes or not self._target.can_find(copy.table) or copy.state.has_key_spellings:
             return False
         with self._copies.waiting():
             found = await self._target.find(copy.table, [key for _, key, _ in changes])
@@ -177,7 +178,8 @@ class BackgroundChecks:
     def _next_due(self) -> TableCopy | None:
         copies = [copy for copy in self._copies.by_relation.values() if self._can_check(copy)]
         duration_ms = sum(self._stored(copy.relation.name).duration_ms for copy in copies)
-        interval_ms = whole_interval_s(duration_ms / 1_000, finds_rows=self._target.finds_rows) * 1_000
+        finds_rows = all(self._target.can_find(copy.table) for copy in copies)
+        interval_ms = whole_interval_s(duration_ms / 1_000, finds_rows=finds_rows) * 1_000
         now_s, now_ms = time.monotonic(), wall_clock_ms()
         due = []
         for copy in copies:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+import math
+from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from typing import Any, Final, NamedTuple
 
+from odradek.changes.rows import Table
 from odradek.changes.view_status import VIEW_REMEDY
 from odradek.client import Admin
 from odradek.client.history.source_topics import SourceTopics
@@ -22,6 +24,8 @@ from odradek.connect.plugin.settings import settings_from
 
 _CONNECTION_REMEDY: Final = "Check the address and the credentials, and that the Connect worker can reach the target"
 _SOURCE_REMEDY: Final = "Run DESCRIBE SOURCE"
+# A sink checks this many tables within a minute.
+_TABLES_PER_MINUTE: Final = 100
 
 
 class CopyCheck(NamedTuple):
@@ -109,3 +113,20 @@ async def _check_target(settings: CopySettings, target: RowTarget, present: list
             result.effects.append(Obstacle(f"the rows of {location} will be replaced", f"Those that {name} lacks will be deleted"))
     if not result.problems:
         result.problems.extend(await target.check(list(tables.values())))
+    if target.is_readable:
+        result.warnings.extend(restore_delays(target, tables.values()))
+
+
+def restore_delays(target: RowTarget, tables: Collection[Table]) -> list[Obstacle]:
+    """Warnings about the restores that the background checks do not notice within a minute."""
+    remedy = "Run `odradek sink repair` after such a restore"
+    if not all(map(target.can_find, tables)):
+        problem = (
+            "the sink cannot look up these rows by key, so only a whole check notices rows that were restored or rolled back. "
+            "The next one follows after 100 times the duration of the last, within 40 seconds to 24 hours"
+        )
+        return [Obstacle(problem, remedy)]
+    if len(tables) > _TABLES_PER_MINUTE:
+        minutes = math.ceil(len(tables) / _TABLES_PER_MINUTE)
+        return [Obstacle(f"with {len(tables):,} tables, the sink needs up to {minutes} minutes to notice a restore of one table", remedy)]
+    return []

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import math
 from collections import deque
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, final
@@ -28,13 +28,15 @@ from odradek.connect.copying.table_events import missing_values
 from odradek.connect.copying.withheld import WithheldKeys
 from odradek.connect.core.copy_settings import CopySettings
 from odradek.connect.plugin.errors import ConnectError
-from odradek.connect.plugin.row_target import CannotAlter, RowTarget, StoredCopy
+from odradek.connect.plugin.row_target import CannotAlter, RowTarget, StoredCopy, TableFailed
 
 log = logging.getLogger("odradek.connect")
 
 TAKE_OVER_REMEDY: Final = "Choose another name, drop it, or create the sink with TAKE_OVER = TRUE, which replaces its rows"
 _SUPERSEDED_REMEDY: Final = "Stop this cluster's Connect workers. If that cluster is lost, drop the copy, and the sink writes it again"
 BLOCKED_RETRY_MS: Final = Backoff(1_000, 30_000)
+# In a sink with more copies, the most recently written one gets an extra inspection after this many others.
+_INSPECTIONS_PER_LATEST: Final = 20
 
 
 class NewSession(OdradekError):
@@ -69,6 +71,8 @@ class SinkMemory:
 
     withheld: dict[str, WithheldKeys] = field(default_factory=dict)
     blocks: dict[str, Block] = field(default_factory=dict)
+    # The copies that had no foreign key at their last inspection. While one of them is blocked, no other table waits for it.
+    unlinked: set[str] = field(default_factory=set)
     check_times: dict[str, CheckTimes] = field(default_factory=dict)
     # The topics that have lost records which were applied, perhaps after the last commit.
     diverged_topics: set[str] = field(default_factory=set)
@@ -87,6 +91,7 @@ class Copies:
         self.by_relation: dict[str, TableCopy] = {}
         self._settings, self._target, self._topics, self._entries, self._memory = settings, target, topics, entries, memory
         self._inspections: deque[str] = deque()
+        self._inspection_count = 0
         self._target_identity: str | None = None
         # When the step that now uses the target has started, on the monotonic clock.
         self.waiting_since_ms: int | None = None
@@ -108,6 +113,9 @@ class Copies:
             previous = self._memory.blocks.get(relation)
             if previous is None or previous.problem != str(error):
                 log.warning("a sink cannot write one of its tables", extra={"relation": relation, "reason": str(error)})
+            if previous is None:
+                # It can have gained a foreign key since its last inspection. The first retry finds out.
+                self._memory.unlinked.discard(relation)
             delay_ms = BLOCKED_RETRY_MS.after(0 if previous is None else previous.delay_ms)
             self._memory.blocks[relation] = Block(str(error), monotonic_ms() + delay_ms, delay_ms)
             if not isinstance(error, _Conflict):
@@ -169,6 +177,7 @@ class Copies:
                 former = await self._inspect(former_name)
                 stored = former if self._own_state(former) else stored
         state = self._own_state(stored)
+        self._note_links(relation.name, stored)
         if stored is not None and state is not None:
             if state.relation != relation.name and _is_present(relations.get(state.relation)):
                 raise _Conflict(f"{location} is already the copy of {state.relation}. Copy one of the two with a separate sink")
@@ -192,6 +201,12 @@ class Copies:
             raise _Conflict(f"{conflict(location, stored)}. {TAKE_OVER_REMEDY}")
         copy.is_dirty = True
         return copy
+
+    def _note_links(self, name: str, stored: StoredCopy | None) -> None:
+        if stored is not None and stored.is_linked:
+            self._memory.unlinked.discard(name)
+        else:
+            self._memory.unlinked.add(name)
 
     def _former_names(self, relation: Relation, relations: Mapping[str, Relation]) -> list[TableName]:
         assert relation.shape is not None, "the caller has checked it"
@@ -290,10 +305,8 @@ class Copies:
             await self._skip_deleted_records(copy)
 
     async def inspect_next(self, *, checks_log: bool = True) -> TableCopy | None:
-        """Check and return the copy whose last inspection is the oldest. One that has changed in the target is opened again."""
-        if not self._inspections:
-            self._inspections.extend(self.by_relation)
-        copy = self.by_relation.get(self._inspections.popleft()) if self._inspections else None
+        """Check and return the next copy. One that has changed in the target is opened again."""
+        copy = self._next_to_inspect()
         if copy is None or copy.migrated_to is None or copy.relation.readiness is not Readiness.READY:
             return None
         await self.commit()
@@ -302,20 +315,38 @@ class Copies:
         if stored is None or stored.state != copy.stored_text or (copy.state.has_rows and not stored.has_rows):
             raise NewSession
         copy.is_linked = stored.is_linked
+        self._note_links(copy.relation.name, stored)
         copy.state.has_rows |= stored.has_rows and self._target.is_readable
         if checks_log:
             with self.blaming(copy.relation.name):
                 await self.check_log(copy)
         return copy
 
+    def _next_to_inspect(self) -> TableCopy | None:
+        """The copies take turns. A restore of the whole target undoes the sink's latest write, so that copy reveals it in any sink."""
+        self._inspection_count += 1
+        if len(self.by_relation) > _INSPECTIONS_PER_LATEST and self._inspection_count % _INSPECTIONS_PER_LATEST == 0:
+            return max(self.by_relation.values(), key=lambda copy: copy.written_ms)
+        if not self._inspections:
+            self._inspections.extend(self.by_relation)
+        return self.by_relation.get(self._inspections.popleft()) if self._inspections else None
+
+    async def _flush(self, dirty: Sequence[TableCopy]) -> None:
+        try:
+            rejections = await self._target.flush()
+        except TableFailed as failure:
+            (name,) = [copy.relation.name for copy in dirty if copy.table.name == failure.table]
+            with self.blaming(name):
+                raise
+        for copy in dirty:
+            copy.on_flushed(rejections.get(copy.table.name, ()))
+
     async def commit(self) -> None:
         dirty = [copy for copy in self.by_relation.values() if copy.is_dirty]
         if not dirty:
             return
         with self.waiting():
-            rejections = await self._target.flush()
-            for copy in dirty:
-                copy.on_flushed(rejections.get(copy.table.name, ()))
+            await self._flush(dirty)
             texts = {copy.table.name: copy.state_text() for copy in dirty}
             await self._target.commit(texts)
         if not self._target.is_readable:

@@ -307,7 +307,7 @@ class Job:
         fixes = table.comparison.take_fixes(BATCH_RECORDS)
         if fixes is None:
             return False
-        rejected = await table.copy.write(fixes)
+        rejected = await table.copy.write(fixes, is_repair=True)
         table.copy.withheld.update([record_key for record_key, _, _ in fixes], rejected)
         self._report(f"repairing {table.result.relation}", len(fixes))
         return True

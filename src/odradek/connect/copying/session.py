@@ -89,7 +89,8 @@ class Session:
         self._described_s = self._committed_s = self._inspected_s = -math.inf
         # While the target's transaction is not at a cut: its members, and since when.
         self._unfinished: tuple[list[TableCopy], float] | None = None
-        self._holder = ""
+        # The relations that are not written, because they wait for another one or are not ready themselves.
+        self._held: set[str] = set()
         self._retentions: dict[str, tuple[TableTopic, float]] = {}
         self._job: Job | None = None
 
@@ -130,7 +131,7 @@ class Session:
 
     def resting_input(self) -> SinkInput | None:
         """None unless further rounds have nothing to do or to report until this input changes."""
-        if self._unfinished or self._job or self._task.request or self._holder or self._memory.blocks or self.problem:
+        if self._unfinished or self._job or self._task.request or self._held or self._memory.blocks or self.problem:
             return None
         if self.complete_ms() is None or (origin := self.relations.origin) is None or self._checks.needs_round:
             return None
@@ -211,13 +212,13 @@ class Session:
         return any(copy.is_dirty for copy in self.copies.by_relation.values())
 
     def _divide(self) -> tuple[list[TableCopy], list[TableCopy]]:
-        """Return the members and the loaded copies. There are no members while one of them is not ready."""
-        members, loaded, self._holder = [], [], ""
+        """Return the members and the loaded copies. A table that is not ready can make others wait."""
+        members, loaded, unready = [], [], []
         for name, relation in self.relations.by_name.items():
             copy, readiness = self.copies.by_relation.get(name), relation.readiness
             if copy is None:
                 if name in self._entries.owned and readiness is not Readiness.DROPPED:
-                    self._holder = name
+                    unready.append(relation)
                 continue
             is_usable = relation.shape is not None and bool(self._ends(copy))
             is_ready = is_usable and readiness is Readiness.READY
@@ -231,10 +232,18 @@ class Session:
                 copy.has_joined = True
                 members.append(copy)
             elif copy.state.is_live or copy.is_linked:
-                self._holder = name
-        if not self._target.is_transactional:
-            self._holder = ""
-        return ([] if self._holder else members), loaded
+                unready.append(relation)
+        self._held = self._held_by(unready, members) if self._target.is_transactional else set()
+        return [copy for copy in members if copy.relation.name not in self._held], loaded
+
+    def _held_by(self, unready: Sequence[Relation], members: Sequence[TableCopy]) -> set[str]:
+        """All members wait for a table that will soon be ready. A block can last, so only foreign keys make tables wait for that."""
+        held = {relation.name for relation in unready}
+        if any(relation.readiness is not Readiness.BLOCKED and relation.name not in self._memory.blocks for relation in unready):
+            return held | {copy.relation.name for copy in members}
+        if not held <= self._memory.unlinked:
+            return held | {copy.relation.name for copy in members if copy.is_linked}
+        return held
 
     async def _advance_members(self, members: list[TableCopy], mark: Mark) -> bool:
         if self._unfinished is not None:
@@ -418,7 +427,7 @@ class Session:
         elif copy is None:
             phase = CopyPhase.WAITING
         else:
-            phase = CopyPhase.WAITING if self._holder and copy.phase is CopyPhase.STREAMING else copy.phase
+            phase = CopyPhase.WAITING if name in self._held and copy.phase is CopyPhase.STREAMING else copy.phase
             problem = copy.problem if copy.state.is_complete and copy.problem else problem
             if (finding := self._checks.problem(name)) and phase in (CopyPhase.STREAMING, CopyPhase.DIFFERS):
                 phase, problem = CopyPhase.DIFFERS, ". ".join(filter(None, (finding, problem)))

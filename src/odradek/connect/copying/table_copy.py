@@ -56,6 +56,8 @@ class TableCopy:
         self.recent_rows = RecentRows()
         # Whether it was opened or written since its last quick check.
         self.is_written = True
+        # When its latest change was written. Before the session's first write, that is the time of its last record.
+        self.written_ms = 0
         self._target = target
         self._reached_ms: int | None = None
         # A copy of a busy topic never reaches the current end offsets, but it passes earlier ones.
@@ -149,7 +151,7 @@ class TableCopy:
         self.is_dirty = True
         return count
 
-    async def write(self, changes: Sequence[Change]) -> list[Withheld]:
+    async def write(self, changes: Sequence[Change], *, is_repair: bool = False) -> list[Withheld]:
         """Return the record keys that the target has rejected, with the problem and the change."""
         if not changes:
             return []
@@ -161,9 +163,9 @@ class TableCopy:
         changes = [change if change[0] else (self._extra_row_key(change[1]), change[1], change[2]) for change in changes]
         if self._target.is_transactional:
             self._uncommitted.add(changes)
-        rejections = await self._target.write(batch)
+        rejections = await (self._target.repair(batch) if is_repair else self._target.write(batch))
         self.recent_rows.add(changes)
-        self.is_written = True
+        self.is_written, self.written_ms = True, wall_clock_ms()
         self.state.has_rows = len(batch.upserts) > len(rejections) or (self.state.has_rows and not batch.deletes)
         self.is_dirty = True
         if not rejections:

@@ -21,6 +21,14 @@ class CannotAlter(ConnectError):
     """The target cannot make a change in place, and has changed nothing. The sink calls `rebuild` instead."""
 
 
+class TableFailed(ConnectError):
+    """`flush` has failed because of one table. The sink blocks that table, and writes the others without it."""
+
+    def __init__(self, table: TableName, problem: str) -> None:
+        super().__init__(problem)
+        self.table = table
+
+
 class StoredCopy(NamedTuple):
     """A table, an index or a key prefix that exists in the target. `state` is None unless a sink has stored one with it."""
 
@@ -116,6 +124,10 @@ class RowTarget(ABC):
     async def write(self, batch: RowBatch) -> Sequence[Rejection]:
         """Apply or buffer the changes, after those of the earlier batches. The sink reports and retries a rejected row."""
 
+    async def repair(self, batch: RowBatch) -> Sequence[Rejection]:
+        """`write` for the rows that a comparison has found. It keeps the columns or fields that the target's owner has added."""
+        return await self.write(batch)
+
     async def flush(self) -> Mapping[TableName, Sequence[LateRejection]]:
         """Called before each `commit`. A transactional target can apply its buffered changes, and return those that do not fit."""
         return {}
@@ -134,6 +146,10 @@ class RowTarget(ABC):
         """
         raise ConnectError("the target cannot be read")
         yield
+
+    def can_find(self, table: Table) -> bool:
+        """Whether `find` supports this table's key."""
+        return self.finds_rows
 
     async def find(self, table: Table, keys: Sequence[Key]) -> Sequence[tuple[Key, Any]]:
         """What `scan` would yield for a few dozen keys, without reading the other rows. All writes are committed."""

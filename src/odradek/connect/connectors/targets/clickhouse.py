@@ -61,6 +61,8 @@ class _Copy:
 
 @final
 class ClickHouseTarget(RowTarget):
+    finds_rows = True
+
     def __init__(self, settings: ClickHouseSettings) -> None:
         self._settings, self._database = settings, settings.database
         self._states = quoted(settings.database, STATE_TABLE)
@@ -228,17 +230,30 @@ class ClickHouseTarget(RowTarget):
 
     async def scan(self, table: Table) -> AsyncGenerator[Sequence[tuple[Key, Any]]]:
         pages = layouts.Pages(self._database, (await self._copy(table.name)).layout)
-        row_count, key_positions = _FIRST_PAGE_ROWS, table.key_positions
+        row_count = _FIRST_PAGE_ROWS
         while True:
             content = await self._run(pages.query(row_count), _CURRENT)
-            try:
-                rows = list(pages.rows(content))
-            except (ValueError, ProtocolViolation) as error:
-                raise ConnectError(f"the storage of {self.location(table.name)} was altered by hand: {error}") from error
-            yield [(tuple(row[position] for position in key_positions), row) for row in rows]
+            rows = self._keyed_rows(table, pages, content)
+            yield rows
             if len(rows) < row_count:
                 return
             row_count = max(1, min(PAGE_ROWS_MAX, BUFFER_BYTES_MAX * len(rows) // len(content)))
+
+    def can_find(self, table: Table) -> bool:
+        return layouts.has_comparable_key(layouts.new_layout("", table, ""))
+
+    async def find(self, table: Table, keys: Sequence[Key]) -> Sequence[tuple[Key, Any]]:
+        layout = (await self._copy(table.name)).layout
+        pages = layouts.Pages(self._database, layout)
+        query = pages.lookup([key for key in keys if _is_storable(layout, key)])
+        return self._keyed_rows(table, pages, await self._run(query, _CURRENT))
+
+    def _keyed_rows(self, table: Table, pages: layouts.Pages, content: bytes) -> list[tuple[Key, Any]]:
+        key_positions = table.key_positions
+        try:
+            return [(tuple(row[position] for position in key_positions), row) for row in pages.rows(content)]
+        except (ValueError, ProtocolViolation) as error:
+            raise ConnectError(f"the storage of {self.location(table.name)} was altered by hand: {error}") from error
 
     def stored_form(self, table: Table) -> Callable[[Row], Any]:
         return layouts.stored_form(layouts.new_layout("", table, ""))

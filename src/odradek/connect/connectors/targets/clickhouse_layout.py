@@ -177,6 +177,12 @@ def stored_form(layout: Layout) -> Callable[[Row], Row]:
     return form
 
 
+def has_comparable_key(layout: Layout) -> bool:
+    """NaN and NULL items do not compare, and some builds cannot parse a Decimal256."""
+    key_types = [column.type for column in layout.key_columns]
+    return not any(key_type.kind in ("float", "list") or (key_type.precision or 0) > _LITERAL_DIGITS_MAX for key_type in key_types)
+
+
 class _Order(NamedTuple):
     expression: str
     codec: native.Codec
@@ -189,17 +195,29 @@ class Pages:
     def __init__(self, database: str, layout: Layout) -> None:
         self._layout, self._storage = layout, quoted(database, layout.storage)
         self._order = [_Order(quoted(field), codec) for column in layout.key_columns for field, codec in column.fields()]
-        key_types = [column.type for column in layout.key_columns]
-        if any(key_type.kind in ("float", "list") or (key_type.precision or 0) > _LITERAL_DIGITS_MAX for key_type in key_types):
-            # NaN and NULL items do not compare, and some builds cannot parse a Decimal256.
+        if not has_comparable_key(layout):
             self._order = [_Order(f"toString(tuple({', '.join(part.expression for part in self._order)}))", native.BYTES)]
         self._last: Sequence[Any] | None = None
 
     def query(self, row_count: int) -> str:
+        return self._select(self._after_last(), row_count)
+
+    def lookup(self, keys: Sequence[Key]) -> str:
+        """The query for the rows with these keys. The layout must have a comparable key."""
+        alternatives = []
+        for key in keys:
+            tests = [
+                f"{expression} IS NULL" if value is None else f"{expression} = {codec.literal(value)}"
+                for (expression, codec), value in zip(self._order, key, strict=True)
+            ]
+            alternatives.append(f"({' AND '.join(tests)})")
+        return self._select(" OR ".join(alternatives) or "0", len(keys))
+
+    def _select(self, wanted: str, row_count: int) -> str:
         order = ", ".join(part.expression for part in self._order)
         cursor = [f"{part.expression} AS _cursor{index}" for index, part in enumerate(self._order)]
         selected = ", ".join([*map(quoted, self._layout.field_names[:-2]), *cursor])
-        condition = f"NOT {DELETED} AND ({self._after_last()})"
+        condition = f"NOT {DELETED} AND ({wanted})"
         return f"SELECT {selected} FROM {self._storage} FINAL WHERE {condition} ORDER BY {order} LIMIT {row_count} FORMAT Native"
 
     def _after_last(self) -> str:

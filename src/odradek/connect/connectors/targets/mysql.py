@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
 from odradek.changes.rows import Column, Key, Row, RowBatch, RowType, Table, TableChange, TableName
 from odradek.connect.connectors.jdbc.mysql_writer import NULL, MySqlWriter, quoted
 from odradek.connect.connectors.jdbc.settings import JdbcSinkSettings
+from odradek.connect.connectors.targets.altered_columns import AlteredColumn, altered_column, changed_keys, changed_rows
 from odradek.connect.connectors.targets.mysql_types import column_type, literal_format, output_parser, selected, stores_exactly
 from odradek.connect.connectors.targets.sql_target import (
     LOCK_TIMEOUT_S,
@@ -32,7 +33,7 @@ from odradek.connect.copying.decoding import hashable_key, tuple_getter
 from odradek.connect.core.copy_settings import STATE_TABLE
 from odradek.connect.data.database_table import Table as ListedTable
 from odradek.connect.databases.mysql_listings import rows_of_table
-from odradek.connect.plugin.errors import ConnectError
+from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.row_target import CannotAlter, LateRejection, StoredCopy
 from odradek.values.conversion import Convert
 
@@ -42,7 +43,8 @@ if TYPE_CHECKING:
 POSTPONED_ROWS_MAX: Final = 100_000
 _TOKEN: Final = re.compile(r" ?odradek-sink:([0-9a-f]{32})")
 _KEY_INDEX: Final = "odradek_key"
-# The primary key of a table whose own key can have NULLs, on a server that requires one.
+_PRIMARY: Final = "PRIMARY"
+# The primary key of a table whose own key has NULLs, on a server that requires one.
 _ROW_NUMBER: Final = "odradek_row_number"
 _REQUIRES_KEY: Final = "SHOW VARIABLES WHERE variable_name IN ('sql_require_primary_key', 'innodb_force_primary_key') AND value = 'ON'"
 _STATEMENT_RESERVE_BYTES: Final = 256 << 10
@@ -77,6 +79,7 @@ class _Layout(NamedTuple):
     has_other_unique_key: bool
     # By each column that the target's owner has added, an expression that reads it exactly.
     other_columns: Mapping[str, str]
+    altered_columns: Sequence[AlteredColumn]
 
 
 class _Postponed(NamedTuple):
@@ -192,17 +195,23 @@ class MySqlTarget(SqlTarget):
         if column.name not in table.key:
             return f"{quoted(column.name)} {sql_type} NULL"
         collation = f" CHARACTER SET utf8mb4 COLLATE {self._key_collation}" if "char" in sql_type else ""
-        return f"{quoted(column.name)} {sql_type}{collation} {'NULL' if column.is_nullable else 'NOT NULL'}"
+        # Without NULL or NOT NULL, a column is nullable unless it is in the primary key.
+        return f"{quoted(column.name)} {sql_type}{collation}{'' if column.is_nullable else ' NOT NULL'}"
 
     def _creation(self, name: str, table: Table) -> str:
         definitions = ", ".join(self._definition(column, table) for column in table.columns)
-        keys = ", ".join([_key_definition(table), *self._row_number(table)])
-        return f"CREATE TABLE {quoted(name)} ({definitions}, {keys}) ENGINE = InnoDB DEFAULT CHARSET = utf8mb4"
+        key = _key_definition(table, is_primary=True)
+        return f"CREATE TABLE {quoted(name)} ({definitions}, {key}) ENGINE = InnoDB DEFAULT CHARSET = utf8mb4"
 
-    def _row_number(self, table: Table) -> list[str]:
-        """The definition of that column, if the table needs it."""
-        is_needed = self._requires_key and has_nullable_key(table)
-        return [f"{_ROW_NUMBER} bigint unsigned NOT NULL AUTO_INCREMENT INVISIBLE PRIMARY KEY"] if is_needed else []
+    def _allow_null_keys(self, table: Table) -> None:
+        """Replace the primary key with a unique index. DDL would commit a part of a source transaction, so the sink starts that again."""
+        parts = ["DROP PRIMARY KEY", f"ADD {_key_definition(table, is_primary=False)}"]
+        parts += [f"MODIFY {self._definition(column, table)} NULL" for column in table.key_columns if column.is_nullable]
+        if self._requires_key:
+            parts.append(f"ADD {_ROW_NUMBER} bigint unsigned NOT NULL AUTO_INCREMENT INVISIBLE PRIMARY KEY")
+        self.connection.rollback()
+        self._run(f"ALTER TABLE {quoted(_table_name(table.name))} {', '.join(parts)}")
+        raise RetriableError(f"a key of {self.location(table.name)} has a NULL, so the sink has made its primary key a unique index")
 
     def _check(self, table: Table) -> None:
         """DDL cannot be rolled back, so it tries a table with another name. The first statement proves that it can drop that."""
@@ -251,7 +260,8 @@ class MySqlTarget(SqlTarget):
             if merges_keys or not stores_exactly(sql_type, column, table):
                 raise ConnectError(f"its column {column.name} could change values. Alter it to {self._definition(column, table)}")
         if _lower(table.key) not in self._unique_keys(table.name).values():
-            parts.append(f"ADD {_key_definition(table)}")
+            # An existing table can have NULLs in a view's key.
+            parts.append(f"ADD {_key_definition(table, is_primary=not has_nullable_key(table))}")
         return parts
 
     def _alter_table(self, former: TableName, name: TableName, parts: Sequence[str], state: str) -> None:
@@ -311,10 +321,9 @@ class MySqlTarget(SqlTarget):
                 place = f"AFTER {quoted(new.columns[position - 1].name)}" if position else "FIRST"
                 parts.append(f"ADD {self._definition(column, new)} {place}")
         if has_new_key:
-            parts.append(f"ADD {_key_definition(new)}")
-            if _ROW_NUMBER not in existing:
-                parts += [f"ADD {definition}" for definition in self._row_number(new)]
-            elif not has_nullable_key(new):
+            has_other_primary_key = self._unique_keys(old.name).get(_PRIMARY, _lower(old.key)) != _lower(old.key)
+            parts.append(f"ADD {_key_definition(new, is_primary=not (has_other_primary_key and has_nullable_key(new)))}")
+            if _ROW_NUMBER in existing:
                 parts.insert(0, f"DROP {_ROW_NUMBER}")
         self._alter_table(old.name, new.name, parts, state)
 
@@ -322,17 +331,28 @@ class MySqlTarget(SqlTarget):
 
     def _layout(self, table: Table) -> _Layout:
         if table.name not in self._layouts:
+            # This takes the table's metadata lock, so the columns keep their types until the commit.
+            self._run(f"SELECT 1 FROM {quoted(_table_name(table.name))} LIMIT 0")
             existing = self._existing_columns(table.name)
             generated = {name for name, (_, _, extra) in existing.items() if extra in ("STORED GENERATED", "VIRTUAL GENERATED")}
             written = tuple(position for position, column in enumerate(table.columns) if column.name.lower() not in generated)
             added = existing.keys() - generated - _lower([column.name for column in table.columns]) - {_ROW_NUMBER}
             # MySQL prints only six digits of a float.
             others = {name: quoted(name) + (" + 0e0" if existing[name][0].startswith("float") else "") for name in sorted(added)}
-            self._layouts[table.name] = _Layout(written, len(self._unique_keys(table.name)) > 1, others)
+            types = {name: sql_type for name, (sql_type, _, _) in existing.items() if name not in generated}
+            altered = [
+                altered_column(position, column.name, column.type, sql_type, column_type(column, table))
+                for position, column in enumerate(table.columns)
+                if (sql_type := types.get(column.name.lower())) and not stores_exactly(sql_type, column, table)
+            ]
+            self._layouts[table.name] = _Layout(written, len(self._unique_keys(table.name)) > 1, others, altered)
         return self._layouts[table.name]
 
     def _write(self, batch: RowBatch) -> list[tuple[Row, str]]:
         key_of, postponed = tuple_getter(batch.table.key_positions), self._postponed.setdefault(batch.table, {})
+        has_null_keys = has_nullable_key(batch.table) and any(None in key_of(row) for row in batch.upserts)
+        if has_null_keys and self._unique_keys(batch.table.name).get(_PRIMARY) == _lower(batch.table.key):
+            self._allow_null_keys(batch.table)
         for key in (*map(key_of, batch.upserts), *batch.deletes) if postponed else ():
             postponed.pop(hashable_key(key), None)
         batch_number = self._batch_counts[batch.table.name]
@@ -349,8 +369,13 @@ class MySqlTarget(SqlTarget):
     def _write_now(self, batch: RowBatch) -> list[tuple[Row, str]]:
         table, layout = batch.table, self._layout(batch.table)
         writer = MySqlWriter(self._attempt, _table_name(table.name))
-        rows, literals, rejected = _with_literals(table.columns, layout.written, batch.upserts)
-        key_of, deleted = tuple_getter(table.key_positions), list(batch.deletes)
+        unfit_rows = changed_rows(layout.altered_columns, batch.upserts)
+        upserts = [row for number, row in enumerate(batch.upserts) if number not in unfit_rows]
+        rows, literals, rejected = _with_literals(table.columns, layout.written, upserts)
+        rejected += [(batch.upserts[number], problem) for number, problem in unfit_rows.items()]
+        unfit_keys = changed_keys(layout.altered_columns, table.key_positions, batch.deletes)
+        deleted = [key for number, key in enumerate(batch.deletes) if number not in unfit_keys]
+        key_of = tuple_getter(table.key_positions)
         names = [table.columns[position].name for position in layout.written]
         # No unique index finds a key with a NULL, and another index could find the wrong row.
         is_ambiguous = [layout.has_other_unique_key or None in key_of(row) for row in rows]
@@ -457,8 +482,8 @@ def _lower(names: Sequence[str]) -> set[str]:
     return {name.lower() for name in names}
 
 
-def _key_definition(table: Table) -> str:
-    kind = f"UNIQUE KEY {_KEY_INDEX}" if has_nullable_key(table) else "PRIMARY KEY"
+def _key_definition(table: Table, *, is_primary: bool) -> str:
+    kind = "PRIMARY KEY" if is_primary else f"UNIQUE KEY {_KEY_INDEX}"
     return f"{kind} ({', '.join(map(quoted, table.key))})"
 
 

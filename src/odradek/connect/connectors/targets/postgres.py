@@ -17,16 +17,24 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
 from odradek.changes.rows import Column, Key, Row, RowBatch, RowType, Table, TableChange, TableName
 from odradek.connect.connectors.batching import rejected_items
 from odradek.connect.connectors.jdbc.settings import JdbcSinkSettings
+from odradek.connect.connectors.targets.altered_columns import AlteredColumn, altered_column, changed_keys, changed_rows
 from odradek.connect.connectors.targets.postgres_apply import StagedTransaction, state_of
 from odradek.connect.connectors.targets.postgres_enums import enum_columns, label_statements
-from odradek.connect.connectors.targets.postgres_merge import Stage
+from odradek.connect.connectors.targets.postgres_merge import Stage, merge_statement
 from odradek.connect.connectors.targets.postgres_types import column_type, copy_lines, input_format, output_parser, stores_exactly
-from odradek.connect.connectors.targets.sql_target import LOCK_TIMEOUT_S, SqlTarget, has_nullable_key, key_condition, plan_rebuild
+from odradek.connect.connectors.targets.sql_target import (
+    LOCK_TIMEOUT_S,
+    RECREATE_REMEDY,
+    SqlTarget,
+    has_nullable_key,
+    key_condition,
+    plan_rebuild,
+)
 from odradek.connect.copying.decoding import tuple_getter
 from odradek.connect.core.copy_settings import STATE_TABLE
 from odradek.connect.databases.postgres.text_format import identifier, quoted
 from odradek.connect.plugin.errors import ConnectError
-from odradek.connect.plugin.row_target import CannotAlter, LateRejection, StoredCopy
+from odradek.connect.plugin.row_target import CannotAlter, LateRejection, StoredCopy, TableFailed
 from odradek.values.conversion import Convert
 
 if TYPE_CHECKING:
@@ -75,6 +83,7 @@ class PostgresTarget(SqlTarget):
         self._states: dict[TableName, str] = {}
         # Those of the current transaction.
         self._stages: dict[TableName, Stage] = {}
+        self._altered_columns: dict[TableName, list[AlteredColumn]] = {}
         self._dead_rows: dict[str, int] = {}
 
     def location(self, name: TableName) -> str:
@@ -316,7 +325,15 @@ class PostgresTarget(SqlTarget):
 
     def _stage(self, table: Table) -> Stage:
         if table.name not in self._stages:
-            existing, target = self._existing_columns(table.name), self._quoted(table.name)
+            target = self._quoted(table.name)
+            # The columns then keep their types until the commit.
+            self._run(f"LOCK TABLE ONLY {target} IN ACCESS SHARE MODE")
+            existing = self._existing_columns(table.name)
+            self._altered_columns[table.name] = [
+                altered_column(position, column.name, column.type, existing[column.name].type, column_type(column, table))
+                for position, column in enumerate(table.columns)
+                if column.name in existing and not stores_exactly(existing[column.name].type, column, table)
+            ]
             name = (
                 "pg_temp.odradek_" + blake2b(repr((target, table.columns, existing, _STAGE_COLUMNS)).encode(), digest_size=12).hexdigest()
             )
@@ -342,9 +359,13 @@ class PostgresTarget(SqlTarget):
         if statements := label_statements(stage.enums, batch.upserts):
             self._commit_separately(statements)
         # The table cannot have a row whose key does not fit its type.
-        rejected_items(range(len(batch.deletes)), partial(self._copy, stage, table.key_positions, True, batch.deletes))
-        rejected = rejected_items(range(len(batch.upserts)), partial(self._copy, stage, range(len(table.columns)), False, batch.upserts))
-        return [(batch.upserts[number], problem) for number, problem in rejected]
+        unfit_keys = changed_keys(self._altered_columns[table.name], table.key_positions, batch.deletes)
+        deletes = [number for number in range(len(batch.deletes)) if number not in unfit_keys]
+        rejected_items(deletes, partial(self._copy, stage, table.key_positions, True, batch.deletes))
+        unfit_rows = changed_rows(self._altered_columns[table.name], batch.upserts)
+        upserts = [number for number in range(len(batch.upserts)) if number not in unfit_rows]
+        rejected = rejected_items(upserts, partial(self._copy, stage, range(len(table.columns)), False, batch.upserts))
+        return [(batch.upserts[number], problem) for number, problem in (*unfit_rows.items(), *rejected)]
 
     def _commit_separately(self, statements: Sequence[str]) -> None:
         with self.connection.engine.connect() as connection, connection.begin():
@@ -352,8 +373,7 @@ class PostgresTarget(SqlTarget):
             cursor.execute("; ".join([f"SET LOCAL lock_timeout = '{LOCK_TIMEOUT_S}s'", *statements]))
 
     def _copy(self, stage: Stage, positions: Sequence[int], is_delete: bool, all_rows: Sequence[Row], numbers: Sequence[int]) -> str | None:
-        """`numbers` are consecutive."""
-        columns, rows = [stage.table.columns[position] for position in positions], all_rows[numbers[0] : numbers[-1] + 1]
+        columns, rows = [stage.table.columns[position] for position in positions], [all_rows[number] for number in numbers]
         lines = copy_lines(f"{stage.batch_count}\t{int(is_delete)}", numbers, columns, rows)
         statement = f"COPY {stage.name} (batch, is_delete, line, {', '.join(f'c{position}' for position in positions)}) FROM STDIN"
         try:
@@ -376,7 +396,11 @@ class PostgresTarget(SqlTarget):
         stages, self._stages = list(self._stages.values()), {}
         if not stages:
             return {}
-        rejections = StagedTransaction(stages, self._run, self._savepoint, self.driver_error).apply()
+        try:
+            rejections = StagedTransaction(stages, self._run, self._savepoint, self.driver_error).apply()
+        except self.driver_error as error:
+            self._blame_table(stages, error)
+            raise
         cleanups = []
         for stage in stages:
             dead_rows = self._dead_rows.get(stage.name, 0) + stage.row_count
@@ -384,6 +408,19 @@ class PostgresTarget(SqlTarget):
             cleanups.append(f"TRUNCATE {stage.name}" if dead_rows > _DEAD_ROWS_MAX else f"DELETE FROM {stage.name}")
         self._run("; ".join(cleanups))
         return {stage.table.name: rejections.get(stage.name, []) for stage in stages}
+
+    def _blame_table(self, stages: Sequence[Stage], error: Exception) -> None:
+        """Raise TableFailed if the changes of one table alone meet the same lasting error. The transaction is rolled back anyway."""
+        if not self._is_lasting(error):
+            return
+        for stage in stages:
+            try:
+                with self._savepoint():
+                    self._run(merge_statement([stage], replaces_rows=False))
+            except self.driver_error as repeated:
+                if state_of(repeated) == state_of(error):
+                    problem = f"{self.location(stage.table.name)} cannot be written: {self._reason(repeated)}. {RECREATE_REMEDY}"
+                    raise TableFailed(stage.table.name, problem) from repeated
 
     def _scan(self, connection: Connection, table: Table) -> Generator[Sequence[Any]]:
         connection.begin()

@@ -15,7 +15,7 @@ from uuid import uuid4
 
 from odradek.changes.row_text import converted_columns, encode_json, json_conversion
 from odradek.changes.rows import Key, Row, RowBatch, RowType, Table, TableChange, TableName
-from odradek.connect.connectors.redis.commands import Command
+from odradek.connect.connectors.redis.commands import Command, hash_commands
 from odradek.connect.connectors.redis.server import RedisServerSettings, failure_of
 from odradek.connect.connectors.redis.writer import RedisWriter, answered, raw, without_errors
 from odradek.connect.connectors.targets.key_text import KeyText, StrayKey, has_same_keys
@@ -167,6 +167,23 @@ class RedisTarget(RowTarget):
             copy.witness = names[0]
         return ()
 
+    async def repair(self, batch: RowBatch) -> Sequence[Rejection]:
+        """It sets and deletes only the copy's fields. A key that is not a hash is replaced."""
+        copy, table, own_fields = await self._copy(batch.table.name), batch.table, _own_fields(batch.table)
+        await self.write(RowBatch(table, (), batch.deletes))
+        names = [raw(f"{copy.prefix}:{text}") for text in KeyText(table).texts(batch.upserted_keys)]
+        hashes = _hashes(table, batch.upserts)
+        for start in range(0, len(names), TRANSACTION_ROWS_MAX):
+            part = slice(start, start + TRANSACTION_ROWS_MAX)
+            types = await self._writer.send(("TYPE", name) for name in names[part])
+            commands = self._writer.deletions([name for name, kind in zip(names[part], types, strict=True) if kind != b"hash"])
+            for name, texts in zip(names[part], hashes[part], strict=True):
+                fields = list(map(raw, texts))
+                commands += hash_commands(name, fields, list(own_fields.difference(fields[::2])))
+            await self._apply(copy, commands)
+            copy.witness = names[0]
+        return ()
+
     async def commit(self, states: Mapping[TableName, str]) -> None:
         for name, state in states.items():
             copy = await self._copy(name)
@@ -184,13 +201,18 @@ class RedisTarget(RowTarget):
         prefix, keys = f"{self.location(table.name)}:", KeyText(table)
         async with self._writer.batch(is_atomic=False) as reads:
             replies = await reads.send(("HGETALL", name) for name in names)
-        found = []
+        found: list[tuple[Key, Any]] = []
+        own_fields = _own_fields(table)
         for name, reply in zip(names, replies, strict=True):
             if isinstance(reply, Exception) and "WRONGTYPE" not in str(reply):
                 raise failure_of(reply)
             key = keys.key(name.decode(errors="surrogateescape").removeprefix(prefix))
-            if reply:
-                found.append((key, None if isinstance(reply, Exception) or isinstance(key[0], StrayKey) else reply))
+            if not reply:
+                continue
+            if isinstance(reply, Exception) or isinstance(key[0], StrayKey):
+                found.append((key, None))
+            else:
+                found.append((key, {field: value for field, value in reply.items() if field in own_fields}))
         return found
 
     def stored_form(self, table: Table) -> Callable[[Row], Any]:
@@ -244,6 +266,11 @@ def _overlap(prefix: str, others: Sequence[str]) -> Obstacle | None:
         if other.startswith(f"{prefix}:") or prefix.startswith((f"{other}:", STATE_PREFIX)):
             return Obstacle(f"The Redis keys {prefix}:* overlap with {other}:*, which a sink uses", "Give the copy another name")
     return None
+
+
+def _own_fields(table: Table) -> set[bytes]:
+    """Any other field of a hash belongs to the target's owner."""
+    return {raw(_ALL_NULL[0]), *(raw(column.name) for column in table.columns)}
 
 
 def _hashes(table: Table, rows: Sequence[Row]) -> list[Sequence[str]]:

@@ -182,13 +182,23 @@ class SearchTarget(RowTarget):
         return same_index and has_same_keys(change.old, change.new) and not _retyped_fields(change.new, definition)
 
     async def write(self, batch: RowBatch) -> Sequence[Rejection]:
+        return await self._write(batch, ())
+
+    async def repair(self, batch: RowBatch) -> Sequence[Rejection]:
+        """A partial update cannot have an external version, so this reads the documents, and writes their added fields back."""
+        ids, stored = IndexDocuments(batch.table).ids(batch.upserted_keys), []
+        for start in range(0, len(ids), PAGE_DOCUMENTS):
+            stored += [result.get("_source", {}) for result in await self._get(batch.table, ids[start : start + PAGE_DOCUMENTS])]
+        return await self._write(batch, stored)
+
+    async def _write(self, batch: RowBatch, stored: Sequence[Mapping[str, Any]]) -> Sequence[Rejection]:
         copy = await self._copy(batch.table.name)
         if copy.documents is None or copy.documents.table is not batch.table:
             copy.documents = IndexDocuments(batch.table)
         if not copy.version:
             await self._start_epoch(copy, copy.epoch + 1)
         copy.version += 1
-        keys, lines = copy.documents.actions(batch, copy.version)
+        keys, lines = copy.documents.actions(batch, copy.version, stored)
         rejections, newest = [], 0
         for rejected in await self._send(copy, lines):
             if rejected.stored_version is not None:
@@ -200,7 +210,7 @@ class SearchTarget(RowTarget):
         if newest:
             # The index has versions from before the takeover. If they are those of a later task, the state has changed, and this raises.
             await self._start_epoch(copy, newest // _EPOCH_VERSIONS + 1)
-            return await self.write(batch)
+            return await self._write(batch, stored)
         return rejections
 
     async def _send(self, copy: _Copy, lines: Sequence[bytes]) -> list[Rejected]:
@@ -237,12 +247,16 @@ class SearchTarget(RowTarget):
                 await self._request("DELETE", "/_search/scroll", {"scroll_id": page.get("_scroll_id")})
 
     async def find(self, table: Table, keys: Sequence[Key]) -> Sequence[tuple[Key, Any]]:
-        """A get by id needs no refresh."""
-        documents, index = IndexDocuments(table), self.location(table.name)
-        results = (await self._request("POST", f"{_path(index)}/_mget", {"ids": documents.ids(keys)}))["docs"]
+        documents = IndexDocuments(table)
+        return documents.found([result for result in await self._get(table, documents.ids(keys)) if result["found"]])
+
+    async def _get(self, table: Table, ids: Sequence[str]) -> list[Mapping[str, Any]]:
+        """One result for each id. A get by id needs no refresh."""
+        index = self.location(table.name)
+        results: list[Mapping[str, Any]] = (await self._request("POST", f"{_path(index)}/_mget", {"ids": ids}))["docs"]
         if any("error" in result for result in results):
             raise RetriableError(f"a shard of the index {index} cannot be read now")
-        return documents.found([result for result in results if result["found"]])
+        return results
 
     def stored_form(self, table: Table) -> Callable[[Row], Any]:
         return IndexDocuments(table).stored_form

@@ -87,13 +87,16 @@ class IndexDocuments:
         self.table = table
         self._fields = [replace(column, name=fields[column.name]) for column in table.columns]
         self._json_fields = {column.name for column in self._fields if column.type.kind == "json"}
+        self._own_fields = {*fields.values(), LONG_KEY_FIELD}
         self._keys = KeyText(table)
 
-    def actions(self, batch: RowBatch, version: int) -> tuple[list[Key], list[bytes]]:
-        """The key of each change, and its lines in a bulk request."""
+    def actions(self, batch: RowBatch, version: int, stored: Sequence[Mapping[str, Any]] = ()) -> tuple[list[Key], list[bytes]]:
+        """The key of each change, and its lines in a bulk request. `stored` has a document for each upsert, whose added fields are kept."""
         versioned = b',"version":%d,"version_type":"external_gte"}}\n' % version
         keys = [*batch.upserted_keys, *batch.deletes]
         texts, documents = self._keys.texts(keys), documents_of(self._fields, batch.upserts)
+        for document, former in zip(documents, stored, strict=False):
+            document.update({name: value for name, value in former.items() if name not in self._own_fields})
         ids = texts
         if max(map(len, texts), default=0) * _CHARACTER_BYTES_MAX > ID_BYTES_MAX:
             ids = list(map(_document_id, texts))
@@ -112,7 +115,7 @@ class IndexDocuments:
         return self._without_nulls(decode_json(encode_json(documents_of(self._fields, [row])[0])))
 
     def found(self, hits: Sequence[Mapping[str, Any]]) -> list[tuple[Key, Any]]:
-        """The keys and stored forms of a search's hits."""
+        """The keys and stored forms of a search's hits, without the fields that the index's owner has added."""
         found = []
         for hit in hits:
             document = hit.get("_source", {})
@@ -120,7 +123,8 @@ class IndexDocuments:
             if not isinstance(text, str) or _document_id(text) != hit["_id"]:
                 text = hit["_id"]
             key = self._keys.key(text)
-            found.append((key, None if isinstance(key[0], StrayKey) else self._without_nulls(document)))
+            own = {name: value for name, value in document.items() if name in self._own_fields}
+            found.append((key, None if isinstance(key[0], StrayKey) else self._without_nulls(own)))
         return found
 
     def _without_nulls(self, document: Mapping[str, Any]) -> dict[str, Any]:

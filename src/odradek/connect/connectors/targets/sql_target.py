@@ -211,6 +211,10 @@ class SqlTarget(RowTarget):
 
         return await database.call(guarded, self._settings.database_timeout_ms + extra_ms)
 
+    def _is_lasting(self, error: Exception) -> bool:
+        """For an error of the driver."""
+        return not is_passing(sqlalchemy.exc.DBAPIError.instance(None, None, error, self.driver_error))
+
     def _translated(self, database: Database, error: Exception, subject: str) -> Exception:
         driver_error = database.engine.dialect.loaded_dbapi.Error
         if isinstance(error, driver_error):
