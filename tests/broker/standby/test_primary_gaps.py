@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from odradek.broker.standby.accepted_gaps import MARKER
 from odradek.broker.tiering.tiered_storage import TieredStorage
 from odradek.client.admin.core.topic_calls import NewTopic
 from tests.broker.standby.pair import ORDERS, Pair, numbered, promote, restart, values_in, write
@@ -110,6 +111,32 @@ def test_gap_is_found_after_another_replica_has_become_the_leader():
         await pair.west.start()
 
         await check_halt_and_rejoin(pair)
+
+    pair.run(scenario)
+
+
+@pytest.mark.parametrize("is_marked", [False, True])
+def test_gap_that_another_replica_has_filled_halts_no_standby(is_marked):
+    pair = Pair((3, 1))
+
+    async def scenario():
+        await pair.start(orders=NewTopic(1, settings=SMALL_SEGMENTS), others=NewTopic(3))
+        await write_values(pair)
+        leader = pair.east.nodes[pair.east.image.topics.partition(*ORDERS).leader - 1]
+        await lose_segments([leader], 1)
+        if is_marked:
+            leader.disk.mount().write_bytes(f"/data/orders-0/{MARKER}", b"2 5\n", sync=True)
+        await leader.start()
+        await asyncio.sleep(5)
+        await pair.east.until_whole()
+        await pair.west.catch_up()
+        assert await values_in(pair.east) == VALUES
+
+        async with pair.east.admin() as admin:
+            (await admin.delete_records({ORDERS: 50})).all()
+        await pair.west.catch_up()
+
+        assert await values_in(pair.west) == VALUES[50:]
 
     pair.run(scenario)
 

@@ -17,9 +17,11 @@ from itertools import pairwise
 from typing import Final, final
 
 from odradek.base.errors import CorruptRecords, StorageFailure
+from odradek.base.identifiers import Uuid
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.standby.batch_lookup import LOG_ERRORS, first_local_batch, has_records_in
 from odradek.broker.standby.parts import StandbyParts, reason_of
+from odradek.metadata.partition_registration import NO_LEADER
 from odradek.standby.log_comparison import Gap
 from odradek.storage.log.log import Log
 
@@ -38,8 +40,10 @@ class AcceptedGaps:
     def __init__(self, parts: StandbyParts) -> None:
         self._parts = parts
         self._marked: dict[Partition, set[_Range]] = {}
-        # The state of the log in which each gap was last checked, and whether the log had the gap.
-        self._checked: dict[Gap, tuple[tuple[int, bool], bool]] = {}
+        # The leader epoch in which each gap was last confirmed, and whether its offsets had left the disk then.
+        self._confirmed: dict[Gap, tuple[int, bool]] = {}
+        # The partitions and offsets of the gaps that have records here. If retention or compaction removes those, that is no loss.
+        self._filled: set[tuple[Uuid, int, int, int]] = set()
 
     @property
     def copies(self) -> list[Partition]:
@@ -63,20 +67,21 @@ class AcceptedGaps:
 
     async def confirm(self, gaps: Iterable[Gap]) -> list[Gap]:
         """Those of `gaps` that are in a log which this broker leads. Another replica, or the remote store, may have kept the records."""
-        checked = {}
+        confirmed = {}
         for gap in sorted(gaps):
             partition = self._parts.partitions.by_id(*gap.key)
-            if partition is None or not partition.is_leader or partition.log.log_end_offset < gap.end_offset:
+            if partition is None or not partition.is_leader or partition.log.log_end_offset < gap.end_offset or gap[:4] in self._filled:
                 continue
             state = (partition.leader_epoch, partition.log.local_log_start_offset > gap.first_offset)
-            known = self._checked.get(gap)
             try:
-                is_known = known is not None and known[0] == state
-                checked[gap] = known if known and is_known else (state, not await has_records_in(self._parts, partition, gap))
+                if self._confirmed.get(gap) != state and await has_records_in(self._parts, partition, gap):
+                    self._filled.add(gap[:4])
+                else:
+                    confirmed[gap] = state
             except LOG_ERRORS as error:
                 log.debug("a gap was not checked", extra={"partition": str(partition.topic_partition), "reason": reason_of(error)})
-        self._checked = checked
-        return [gap for gap, (_, is_confirmed) in checked.items() if is_confirmed]
+        self._confirmed = confirmed
+        return list(confirmed)
 
     def before_registration(self, partition: Partition, leader_id: int) -> None:
         """Only a leader of a primary keeps a gap. Any other replica truncates its log there."""
@@ -85,13 +90,20 @@ class AcceptedGaps:
             if partition.registration is None and filesystem.exists(_path_of(partition)):
                 lines = filesystem.read_bytes(_path_of(partition)).splitlines()
                 self._marked[partition] = {(int(first), int(end)) for first, end in map(bytes.split, lines)}
-            if hole_offset is not None and not partition.is_copy and leader_id == partition.node_id:
-                ranges = {*self._marked.get(partition, ()), *_missing_ranges(partition.log, hole_offset)}
-                content = "".join(f"{first} {end}\n" for first, end in sorted(ranges))
-                filesystem.replace(_path_of(partition), content.encode(), sync=True)
-                self._marked[partition] = ranges
+            if hole_offset is None or leader_id == NO_LEADER:
+                return
+            if not partition.is_copy and leader_id == partition.node_id:
+                self._mark(partition, {*self._marked.get(partition, ()), *_missing_ranges(partition.log, hole_offset)})
+            elif partition in self._marked:
+                # It was still the leader from before its restart, and now fetches the missing records.
+                self._mark(partition, {(first, end) for first, end in self._marked[partition] if first < hole_offset})
         except (OSError, ValueError, CorruptRecords) as error:
             raise StorageFailure(f"the gap in its log was not recorded in {MARKER}: {error}") from error
+
+    def _mark(self, partition: Partition, ranges: set[_Range]) -> None:
+        content = "".join(f"{first} {end}\n" for first, end in sorted(ranges))
+        self._parts.logs.filesystem.replace(_path_of(partition), content.encode(), sync=True)
+        self._marked[partition] = ranges
 
     def on_emptied(self, partition: Partition) -> None:
         if partition not in self._marked:
