@@ -80,10 +80,12 @@ def test_server_that_does_not_publish_a_view_gets_its_rows_from_the_publisher(pl
     monkeypatch.setattr(current_rows, "rows_from_peers", noted_rows)
     settings = {"ksql.schema.registry.url": platform.worker.url, "ksql.connect.url": platform.worker.url}
     with sql_service(platform.cluster, tmp_path, settings) as second:
-        wait_until(lambda: len(other_servers(second)) == len(other_servers(platform.service)) == 1)
+        # The rebalance elects the server with the lower address.
+        publisher, standby = sorted([platform.service, second], key=lambda service: str(service.server.engine.parts.peers.endpoint))
+        wait_until(lambda: other_servers(standby) and is_publisher(publisher) and not is_publisher(standby))
         bank.send(*bank.transaction(6))
-        bank.client.execute(f"REFRESH MATERIALIZED VIEW {view}")
-        standby = platform.service if is_publisher(second) else second
+        with publisher.postgres("admin") as client:
+            client.execute(f"REFRESH MATERIALIZED VIEW {view}")
         with subscribe(standby.server.url, view, user=login("admin")) as subscription, closing(emitted(standby, view)) as rows:
             copy = Copy()
             copy.follow_until(subscription, [(1, 6)])
