@@ -10,6 +10,8 @@ from odradek.protocol import standby
 from tests.broker.standby.pair import ORDERS, Pair, numbered, promote, restart, values_in, write
 from tests.simulator.standby.checks import check_equal
 
+COMPACTED = {"cleanup.policy": "compact", "internal.segment.bytes": 1024, "min.cleanable.dirty.ratio": 0.01}
+
 
 async def run_with_earlier_release(pair, monkeypatch, values):
     await write_with_earlier_release(pair, monkeypatch, values)
@@ -17,7 +19,7 @@ async def run_with_earlier_release(pair, monkeypatch, values):
     await write(pair.east, "b")
 
 
-async def write_with_earlier_release(pair, monkeypatch, values):
+async def write_with_earlier_release(pair, monkeypatch, values, until_compacted=None):
     with monkeypatch.context() as patch:
         patch.setattr(standby_switch, "has_standby_state", lambda _: False)
         await restart(pair.west, {"odradek.standby.of": ""})
@@ -25,6 +27,8 @@ async def write_with_earlier_release(pair, monkeypatch, values):
         async with pair.west.producer({"enable.idempotence": False}) as producer:
             for value in values:
                 await producer.send(ORDERS.topic, value, key="foreign")
+        while until_compacted is not None and until_compacted in await values_in(pair.west):
+            await asyncio.sleep(1)
         await pair.west.stop()
 
 
@@ -111,10 +115,9 @@ def test_standby_halts_if_the_primary_has_reached_the_same_epoch(monkeypatch, co
 
 def test_own_records_are_saved_and_removed_if_the_primary_has_compacted_their_offsets(monkeypatch):
     pair = Pair()
-    compacted = {"cleanup.policy": "compact", "internal.segment.bytes": 1024, "min.cleanable.dirty.ratio": 0.01}
 
     async def scenario():
-        await pair.start(orders=NewTopic(1, settings=compacted))
+        await pair.start(orders=NewTopic(1, settings=COMPACTED))
         await write(pair.east, "a")
         await pair.west.catch_up()
         await write_with_earlier_release(pair, monkeypatch, ["foreign"])
@@ -128,5 +131,28 @@ def test_own_records_are_saved_and_removed_if_the_primary_has_compacted_their_of
 
         await check_equal(pair.east, pair.west)
         assert await pair.west.saved_values() == {ORDERS: {"foreign"}}
+
+    pair.run(scenario)
+
+
+def test_standby_halts_if_its_own_records_have_replaced_copied_ones(monkeypatch):
+    pair = Pair()
+
+    async def scenario():
+        await pair.start(orders=NewTopic(1, settings=COMPACTED))
+        await write(pair.east, "a", key="foreign")
+        await pair.west.catch_up()
+        await write_with_earlier_release(pair, monkeypatch, numbered("foreign", 40), until_compacted="a")
+        # The primary skips the standby's epoch, so the epochs alone would only truncate the log.
+        await restart(pair.east, {})
+        await restart(pair.east, {})
+        await write(pair.east, "b")
+
+        await pair.west.start()
+        await pair.west.until("halt", lambda status: "that the primary never had" in status.problem)
+        await pair.west.follow(pair.east)
+        await pair.west.catch_up()
+
+        assert await values_in(pair.west) == ["a", "b"]
 
     pair.run(scenario)
