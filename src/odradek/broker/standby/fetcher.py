@@ -21,6 +21,7 @@ from odradek.broker.standby.primary_client import QUICK_TIMEOUT_S, PrimaryClient
 from odradek.net.peer_client import Address
 from odradek.protocol.messages.fetch import FetchPartition, FetchRequest, FetchResponse, FetchTopic, ForgottenTopic, PartitionData
 from odradek.protocol.messages.list_offsets import ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic
+from odradek.records.header import batch_size_at
 from odradek.replication.session_epochs import INITIAL_EPOCH, NO_SESSION, next_epoch
 from odradek.standby.progress import UNVERIFIED
 from odradek.standby.snapshot import PartitionKey
@@ -197,6 +198,8 @@ class PrimaryFetcher:
                 raise RequestRefused(ErrorCode(result.error_code), error_entry(result.error_code).sentence)
             elif result.diverging_epoch.epoch >= 0:
                 await copy.diverge(result.diverging_epoch.epoch, result.diverging_epoch.end_offset)
+            elif copy.awaits_last_batch and batch_size_at(result.records or b"", 0, len(result.records or b"")) <= 0:
+                await self._compare_separately(copy, leader_epoch)
             elif not copy.is_compared:
                 await copy.compare(result.records or b"", leader_epoch)
             else:
@@ -209,6 +212,18 @@ class PrimaryFetcher:
         if len(result.records or b"") >= BACKLOG_BYTES_MIN:
             # The followers fetch while the rest of the response is appended.
             await asyncio.sleep(0)
+
+    async def _compare_separately(self, copy: PartitionCopy, leader_epoch: int) -> None:
+        """A response can also lack the batch because other partitions have filled it. One for a single partition cannot."""
+        position = copy.position
+        fetch = FetchPartition(partition=copy.key[1], current_leader_epoch=leader_epoch, fetch_offset=position[0], partition_max_bytes=1)
+        request = FetchRequest(max_wait_ms=0, topics=[FetchTopic(topic_id=copy.key[0], partitions=[fetch])])
+        response = await self._client.request(self._address, request, FetchResponse, TIMEOUT_S)
+        results = [result for topic in response.responses for result in topic.partitions if result.error_code == ErrorCode.NONE]
+        if not results or results[0].high_watermark <= position[0]:
+            raise RequestRefused(ErrorCode.OFFSET_NOT_AVAILABLE, "The primary has not returned its last batch for a comparison yet.")
+        if copy.is_active and copy.position == position:
+            await copy.compare(results[0].records or b"", leader_epoch)
 
     async def _find_range(self, copy: PartitionCopy, leader_epoch: int) -> None:
         """Continue at the primary's log start offset, or truncate a log that has no epoch and is longer than the primary's."""

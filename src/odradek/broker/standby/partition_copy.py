@@ -100,8 +100,15 @@ class PartitionCopy:
             return self._resume_offset, NO_LEADER_EPOCH
         return held.log_end_offset, held.leader_epochs.latest_epoch
 
+    @property
+    def awaits_last_batch(self) -> bool:
+        return self._last_batch is not None
+
     async def compare(self, records: bytes, leader_epoch: int) -> None:
-        """Like `append`, until the log `is_compared`. The records come from the primary's leader in `leader_epoch`."""
+        """Like `append`, until the log `is_compared`. The records come from the primary's leader in `leader_epoch`.
+
+        While the log `awaits_last_batch`, no records mean that the primary has no batch from that offset on.
+        """
         held = self.partition.log
         if self._last_batch is None:
             if not self._continues_after_point:
@@ -111,6 +118,8 @@ class PartitionCopy:
                 self._last_batch = (last_batch, leader_epoch)
             else:
                 await self._continue_uncompared()
+                if self.is_compared:
+                    self.append(records)
             return
         last_batch, accepting_epoch = self._last_batch
         if accepting_epoch != leader_epoch:
@@ -118,10 +127,8 @@ class PartitionCopy:
             self._last_batch = None
             return
         size = int(batch_size_at(records, 0, len(records)))
-        if size <= 0:
-            return
         self._last_batch = None
-        comparison = compare_batches(last_batch, parse_header(records, 0))
+        comparison = compare_batches(last_batch, parse_header(records, 0)) if size > 0 else Comparison.UNKNOWN
         if comparison is Comparison.SAME:
             self.is_compared = True
             self.append(records[size:])
