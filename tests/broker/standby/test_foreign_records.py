@@ -5,9 +5,10 @@ import asyncio
 import pytest
 
 from odradek.broker import standby_switch
+from odradek.broker.standby import partition_copy
 from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.protocol import standby
-from tests.broker.standby.pair import ORDERS, Pair, numbered, promote, restart, values_in, write
+from tests.broker.standby.pair import ORDERS, Pair, numbered, promote, restart, switch, values_in, write
 from tests.simulator.standby.checks import check_equal
 
 COMPACTED = {"cleanup.policy": "compact", "internal.segment.bytes": 1024, "min.cleanable.dirty.ratio": 0.01}
@@ -154,5 +155,20 @@ def test_standby_halts_if_its_own_records_have_replaced_copied_ones(monkeypatch)
         await pair.west.catch_up()
 
         assert await values_in(pair.west) == ["a", "b"]
+
+    pair.run(scenario)
+
+
+def test_idle_log_whose_last_batch_is_not_on_disk_reaches_a_point(monkeypatch):
+    pair = Pair()
+    monkeypatch.setattr(partition_copy, "first_local_batch", lambda *_: None)
+
+    async def scenario():
+        await pair.start()
+        await write(pair.east, "a")
+
+        await switch(pair.west, pair.east)
+
+        assert await values_in(pair.east) == ["a"]
 
     pair.run(scenario)

@@ -120,9 +120,9 @@ class AcceptedGaps:
 
 
 def _missing_ranges(held: Log, hole_offset: int) -> Iterator[_Range]:
-    """The gaps from the first one on. Each ends where a segment starts."""
+    """The gaps from the first one on. Each ends where a segment starts, or where the log was truncated."""
     later_bases = [segment.base_offset for segment in held.segments if segment.base_offset > hole_offset]
-    for start_offset, end_offset in pairwise([hole_offset, *later_bases]):
+    for start_offset, end_offset in pairwise([hole_offset, *later_bases, held.log_end_offset]):
         kept_count = bisect_left(range(start_offset, end_offset), True, key=partial(_is_empty_until, held, end_offset))
         if start_offset + kept_count < end_offset:
             yield start_offset + kept_count, end_offset

@@ -106,6 +106,8 @@ class ReplicaRoles:
             held.truncate_to(held.high_watermark)
         if not partition.is_copy:
             _discard_after(partition, point, state.generation)
+            # The log may now end inside a gap.
+            self.gaps.before_registration(partition, registration.leader)
         if registration.leader == partition.node_id and is_from_primary:
             _settle_on(held, point)
         held.producers.forget_transactions_below(point.start)
