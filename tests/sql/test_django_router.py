@@ -52,6 +52,12 @@ with connections["replica"].cursor() as cursor:
 
 assert [router.allow_migrate(name, "shop") for name in databases] == [True, False, True]
 assert (Renamed().db_for_read(object), Renamed().db_for_write(object), len(waits)) == ("default", "other", 3)
+
+connections["default"].settings_dict["NAME"] = "test_shop"
+connections["replica"].settings_dict["TEST"]["MIRROR"] = "default"
+assert read() == ("replica", 4)
+connections["replica"].creation.set_as_test_mirror(connections["default"].settings_dict)
+assert read() == ("default", 4)
 """
 
 

@@ -15,6 +15,7 @@ from typing import Any, Final, TypeAlias
 
 from django.core.signals import request_started
 from django.db import NotSupportedError, ProgrammingError, connections
+from django.db.backends.base.creation import TEST_DATABASE_PREFIX
 
 _Execute: TypeAlias = Callable[[str, Any, bool, dict[str, Any]], Any]
 # The state is kept on Django's connection objects, of which each thread has its own.
@@ -42,6 +43,8 @@ class ReplicaRouter:
         if primary.in_atomic_block or not is_autocommit:
             # Only that connection sees the uncommitted rows.
             return self.primary
+        if self._is_under_test(primary.settings_dict, replica.settings_dict):
+            return self.primary
         if not getattr(replica, _HAS_WRAPPERS, False):
             # Django's own context manager removes the last wrapper, so these must be the first.
             primary.execute_wrappers.insert(0, self._note_statement)
@@ -62,6 +65,12 @@ class ReplicaRouter:
 
     def allow_migrate(self, db: str, app_label: str, **hints: object) -> bool | None:
         return False if db == self.replica else None
+
+    def _is_under_test(self, primary: dict[str, Any], replica: dict[str, Any]) -> bool:
+        """Django gives a test mirror only the name of the test database, not its host and port. No source follows that database."""
+        name = str(primary["NAME"])
+        is_test_database = name.startswith((TEST_DATABASE_PREFIX, primary["TEST"]["NAME"] or TEST_DATABASE_PREFIX))
+        return is_test_database and replica["TEST"]["MIRROR"] == self.primary and replica["NAME"] == name
 
     @property
     def _wait_statement(self) -> str:
