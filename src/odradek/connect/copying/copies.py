@@ -34,6 +34,10 @@ log = logging.getLogger("odradek.connect")
 
 TAKE_OVER_REMEDY: Final = "Choose another name, drop it, or create the sink with TAKE_OVER = TRUE, which replaces its rows"
 _SUPERSEDED_REMEDY: Final = "Stop this cluster's Connect workers. If that cluster is lost, drop the copy, and the sink writes it again"
+_REPLACED_REMEDY: Final = (
+    "If it was restored from a dump, repeat the sink's statement as CREATE OR REPLACE SINK with TAKE_OVER = TRUE, "
+    "which replaces its rows. Otherwise rename or drop it in the target"
+)
 BLOCKED_RETRY_MS: Final = Backoff(1_000, 30_000)
 # In a sink with more copies, the most recently written one gets an extra inspection after this many others.
 _INSPECTIONS_PER_LATEST: Final = 20
@@ -197,6 +201,8 @@ class Copies:
             copy.is_linked = stored.is_linked
         elif stored.state is not None and relation.name in self._entries.owned:
             raise _Conflict(f"another sink has taken over {location}. Drop one of the two sinks")
+        elif (owned := self._entries.owned.get(relation.name)) is not None and owned.name == table.name:
+            raise _Conflict(f"{conflict(location, stored)}, but has replaced the sink's copy. {_REPLACED_REMEDY}")
         else:
             raise _Conflict(f"{conflict(location, stored)}. {TAKE_OVER_REMEDY}")
         copy.is_dirty = True

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Collection, Sequence
-from contextlib import aclosing
-from typing import Final, final
+from contextlib import aclosing, nullcontext
+from typing import Final, TypeVar, final
 
 from msgspec.structs import replace
 
@@ -25,6 +25,8 @@ from odradek.connect.copying.spellings import Spellings
 from odradek.connect.copying.table_copy import TableCopy
 from odradek.connect.copying.withheld import WithheldKeys
 from odradek.connect.plugin.row_target import RowTarget
+
+Rows = TypeVar("Rows")
 
 # A status is one record, so only the first tables with differences list their keys.
 _TABLES_WITH_KEYS_MAX: Final = 20
@@ -268,8 +270,10 @@ class Job:
             return relation.problem
         if name in self._memory.blocks and copy is None:
             return self._memory.blocks[name].problem
-        if copy is None or not copy.state.is_complete or self._copies.needs_migration(copy):
+        if copy is None:
             return None
+        if not copy.state.is_complete or self._copies.needs_migration(copy):
+            return self._blocked_link() if copy.is_linked else None
         if relation.readiness is Readiness.SETTLING or relation.is_backfilling:
             return None
         if not any((await self._topics.starts([relation.topic])).values()):
@@ -277,10 +281,17 @@ class Job:
         copy.state.has_lost_records |= copy.state.needs_repair
         return _DELETED_START
 
+    def _blocked_link(self) -> str | None:
+        """The tables with foreign keys wait for a blocked one, which is not retried during a job. So the job must not wait too."""
+        for name, block in self._memory.blocks.items():
+            if name not in self._memory.unlinked and name not in self._copies.by_relation:
+                return f"it has foreign keys, so it waits for {name}, which is blocked: {block.problem}"
+        return None
+
     async def _compare(self, table: _TableJob) -> AsyncGenerator[None]:
         name, withheld_count = table.result.relation, table.copy.withheld.count
         async with aclosing(self._target.scan(table.copy.table)) as batches:
-            async for rows in batches:
+            while (rows := await self._next_rows(name, batches)) is not None:
                 table.comparison.add_stored(rows)
                 self._report(f"reading the copy of {name}", len(rows))
                 yield
@@ -302,12 +313,18 @@ class Job:
             retried_count = max(withheld_count - table.copy.withheld.count, 0)
             table.unexplained_count = max(table.comparison.count_unexplained(table.copy.withholds) - retried_count, 0)
 
+    async def _next_rows(self, name: str, batches: AsyncGenerator[Rows]) -> Rows | None:
+        """A repair would otherwise fail the whole sink again in every session. A comparison must not block a table."""
+        with self._copies.blaming(name) if self._writes else nullcontext():
+            return await anext(batches, None)
+
     async def _fix_some(self, table: _TableJob) -> bool:
         await table.catch_up()
         fixes = table.comparison.take_fixes(BATCH_RECORDS)
         if fixes is None:
             return False
-        rejected = await table.copy.write(fixes, is_repair=True)
+        with self._copies.blaming(table.result.relation):
+            rejected = await table.copy.write(fixes, is_repair=True)
         table.copy.withheld.update([record_key for record_key, _, _ in fixes], rejected)
         self._report(f"repairing {table.result.relation}", len(fixes))
         return True

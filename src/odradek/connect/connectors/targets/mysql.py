@@ -108,6 +108,9 @@ class MySqlTarget(SqlTarget):
     def location(self, name: TableName) -> str:
         return f"{self._database_name}.{_table_name(name)}"
 
+    def _quoted(self, name: TableName) -> str:
+        return quoted(_table_name(name))
+
     def _start_session(self) -> None:
         self._run(_SESSION)
         self.connection.rollback()
@@ -333,7 +336,10 @@ class MySqlTarget(SqlTarget):
         if table.name not in self._layouts:
             # This takes the table's metadata lock, so the columns keep their types until the commit.
             self._run(f"SELECT 1 FROM {quoted(_table_name(table.name))} LIMIT 0")
-            existing = self._existing_columns(table.name)
+            existing, unique_keys = self._existing_columns(table.name), self._unique_keys(table.name)
+            # Without its key, the table would get a second row for each update.
+            if not existing.keys() >= _lower([column.name for column in table.columns]) or _lower(table.key) not in unique_keys.values():
+                raise ConnectError(self._alteration(table))
             generated = {name for name, (_, _, extra) in existing.items() if extra in ("STORED GENERATED", "VIRTUAL GENERATED")}
             written = tuple(position for position, column in enumerate(table.columns) if column.name.lower() not in generated)
             added = existing.keys() - generated - _lower([column.name for column in table.columns]) - {_ROW_NUMBER}
@@ -345,7 +351,7 @@ class MySqlTarget(SqlTarget):
                 for position, column in enumerate(table.columns)
                 if (sql_type := types.get(column.name.lower())) and not stores_exactly(sql_type, column, table)
             ]
-            self._layouts[table.name] = _Layout(written, len(self._unique_keys(table.name)) > 1, others, altered)
+            self._layouts[table.name] = _Layout(written, len(unique_keys) > 1, others, altered)
         return self._layouts[table.name]
 
     def _write(self, batch: RowBatch) -> list[tuple[Row, str]]:

@@ -48,6 +48,8 @@ _DEAD_ROWS_MAX: Final = 2_000
 _VALUE_STATES: Final = ("22", "23514", "23502", "42601", "54")
 # A cast that is missing or fails, and a column that exists or is missing.
 _UNALTERABLE_STATES: Final = ("22", "42804", "42846", "42701", "42703")
+# ON CONFLICT finds no unique index.
+_MISSING_KEY: Final = "42P10"
 _STAGE_COLUMNS: Final = "0 AS batch, false AS is_delete, 0 AS line, NULL::text AS problem"
 _STAGED_COLUMN: Final = re.compile(r"\bc(\d+)\b")
 _FIND: Final = """
@@ -56,7 +58,7 @@ _FIND: Final = """
     FROM pg_class c WHERE c.oid = to_regclass(%s)"""
 _COLUMNS: Final = """
     SELECT attname, CASE typtype WHEN 'd' THEN format_type(typbasetype, typtypmod) ELSE format_type(atttypid, atttypmod) END,
-        attgenerated <> ''
+        attgenerated <> '', attidentity = 'a'
     FROM pg_attribute JOIN pg_type t ON t.oid = atttypid WHERE attrelid = %s::regclass AND attnum > 0 AND NOT attisdropped"""
 # The unique indexes that ON CONFLICT can use, with their constraints.
 _UNIQUE_KEYS: Final = """
@@ -73,6 +75,7 @@ class _Existing(NamedTuple):
 
     type: str
     is_generated: bool
+    is_always_identity: bool
 
 
 @final
@@ -329,6 +332,8 @@ class PostgresTarget(SqlTarget):
             # The columns then keep their types until the commit.
             self._run(f"LOCK TABLE ONLY {target} IN ACCESS SHARE MODE")
             existing = self._existing_columns(table.name)
+            if not existing.keys() >= {column.name for column in table.columns}:
+                raise ConnectError(self._alteration(table))
             self._altered_columns[table.name] = [
                 altered_column(position, column.name, column.type, existing[column.name].type, column_type(column, table))
                 for position, column in enumerate(table.columns)
@@ -341,7 +346,10 @@ class PostgresTarget(SqlTarget):
             self._run(f"CREATE TEMPORARY TABLE IF NOT EXISTS {name} AS SELECT {_STAGE_COLUMNS}, {columns} FROM {target} WITH NO DATA")
             generated = frozenset(column for column, described in existing.items() if described.is_generated)
             has_other_columns = bool(existing.keys() - generated - {column.name for column in table.columns})
-            self._stages[table.name] = Stage(name, target, table, generated, has_other_columns, enum_columns(self._run, target, table))
+            enums = enum_columns(self._run, target, table)
+            identities = [column.name for column in table.columns if existing[column.name].is_always_identity]
+            identities = [column for column in identities if column not in table.key]
+            self._stages[table.name] = Stage(name, target, table, generated, has_other_columns, enums, identities)
         return self._stages[table.name]
 
     def _write(self, batch: RowBatch) -> list[tuple[Row, str]]:
@@ -420,6 +428,8 @@ class PostgresTarget(SqlTarget):
             except self.driver_error as repeated:
                 if state_of(repeated) == state_of(error):
                     problem = f"{self.location(stage.table.name)} cannot be written: {self._reason(repeated)}. {RECREATE_REMEDY}"
+                    if state_of(repeated) == _MISSING_KEY:
+                        problem = self._alteration(stage.table) or problem
                     raise TableFailed(stage.table.name, problem) from repeated
 
     def _scan(self, connection: Connection, table: Table) -> Generator[Sequence[Any]]:

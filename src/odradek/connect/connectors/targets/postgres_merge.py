@@ -17,6 +17,7 @@ from typing import Final
 from odradek.changes.rows import Table
 from odradek.connect.connectors.jdbc.postgres_statements import NewRows, delete_statement, key_matches, update_statement, upsert_statement
 from odradek.connect.connectors.targets.postgres_enums import EnumColumn
+from odradek.connect.databases.postgres.text_format import quoted
 
 # Two equal keys of these kinds can differ, as 1.0 and 1.00 do.
 _KINDS_WITH_SPELLINGS: Final = ("decimal", "float", "interval", "json", "list")
@@ -33,6 +34,8 @@ class Stage:
     # Whether the target's owner has added columns.
     has_other_columns: bool
     enums: Sequence[EnumColumn]
+    # The columns that are GENERATED ALWAYS AS IDENTITY, apart from the key. Only an insert can set them.
+    identities: Sequence[str] = ()
     batch_count: int = 0
     row_count: int = 0
     has_deletes: bool = False
@@ -66,6 +69,9 @@ def _steps(prefix: str, stage: Stage, replaces_rows: bool) -> list[str]:
     earlier = [delete_statement(stage.target, deleted if stage.has_other_columns else staged, table.key, nulls) for nulls in null_keys]
     if replaces_rows or stage.has_deletes:
         earlier.append(delete_statement(stage.target, staged if replaces_rows else deleted, table.key))
+    if stage.identities and not replaces_rows:
+        renumbered = upserted._replace(condition=f"{upserted.condition} AND {has_other_identity(stage, staged)}")
+        earlier.append(delete_statement(stage.target, renumbered, table.key))
     condition = "NOT is_delete"
     for nulls in null_keys if stage.has_other_columns else ():
         condition += f" AND NOT EXISTS (SELECT FROM {stage.target} AS target WHERE {key_matches(staged, table.key, nulls)})"
@@ -78,6 +84,12 @@ def _steps(prefix: str, stage: Stage, replaces_rows: bool) -> list[str]:
     return [*steps, f"{prefix}_upserts AS ({_upsert(stage, staged._replace(condition=condition))})"]
 
 
+def has_other_identity(stage: Stage, rows: NewRows) -> str:
+    """The condition that the row `target` differs from a new row in one of the stage's identity columns."""
+    tests = [f"target.{quoted(name)} <> {rows.values[name]}" for name in stage.identities]
+    return f"({' OR '.join(tests)})"
+
+
 def row_statement(stage: Stage, variable: str) -> str:
     """PL/pgSQL that applies the staged change in a record variable."""
     row = stage.rows(variable)._replace(source="(SELECT) AS single")
@@ -86,6 +98,7 @@ def row_statement(stage: Stage, variable: str) -> str:
 
 def _updated_columns(stage: Stage) -> list[str]:
     fixed = {column.name for column in stage.table.key_columns if column.type.kind not in _KINDS_WITH_SPELLINGS}
+    fixed.update(stage.identities)
     return [column.name for column in stage.table.columns if column.name not in fixed and column.name not in stage.generated]
 
 

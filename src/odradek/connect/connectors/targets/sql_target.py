@@ -112,6 +112,9 @@ class SqlTarget(RowTarget):
         self._uncommitted_rows = 0
 
     @abstractmethod
+    def _quoted(self, name: TableName) -> str: ...
+
+    @abstractmethod
     def _start_session(self) -> None: ...
 
     @abstractmethod
@@ -303,14 +306,20 @@ class SqlTarget(RowTarget):
     async def other_columns(self, table: Table) -> list[str]:
         return await self.call(partial(self._other_columns, table), f"{self.location(table.name)} cannot be read")
 
-    async def column_problem(self, table: Table) -> str:
-        def read() -> str:
-            try:
-                self._missing_parts(table)
-            except ConnectError as error:
-                return f"{self.location(table.name)} was altered in the target, and {error}"
+    def _alteration(self, table: Table) -> str:
+        """Why an existing copy no longer fits its relation, with the remedy. Empty if it fits."""
+        subject = f"{self.location(table.name)} was altered in the target"
+        try:
+            parts = self._missing_parts(table)
+        except ConnectError as error:
+            return f"{subject}, and {error}"
+        if not parts:
             return ""
+        statement = f"ALTER TABLE {self._quoted(table.name)} {', '.join(parts)}"
+        return f"{subject}, and it lacks a column or the key. Run {statement} there, or drop the table, and the sink copies it again"
 
+    async def column_problem(self, table: Table) -> str:
+        read = partial(self._alteration, table)
         return await self.call(partial(self._read_briefly, read), f"{self.location(table.name)} cannot be read")
 
     async def create(self, table: Table, state: str) -> None:
