@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import Final
 
 from odradek.config.resource_type import ResourceType
+from odradek.controller import backup_commands
 from odradek.controller.rebuild import rebuilt_image, with_records
 from odradek.metadata import standby_state as stored
 from odradek.metadata.cluster import ClusterImage
@@ -60,10 +61,11 @@ def _without_links(image: MetadataImage) -> list[MetadataRecord]:
 
 
 def _without_standbys(image: MetadataImage) -> Iterator[MetadataRecord]:
-    """The original's standbys never follow a fork, so it neither waits for them nor reports them."""
+    """The original's standbys and backups never follow a fork, so it neither waits for them nor reports them."""
     for standby_id in leases_of(image):
         yield from lease_removal_records(image, standby_id)
     yield from stored.removal_records(image, (stored.LOST_STANDBY,))
+    yield from backup_commands.removal_records(image)
 
 
 def _without_absent_replicas(image: MetadataImage, kept_ids: Collection[int]) -> Iterator[MetadataRecord]:

@@ -16,6 +16,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused, SettingError
 from odradek.base.identifiers import Uuid
 from odradek.config.broker.standby_link import StandbyLink, addresses_in
+from odradek.controller import backup_commands
 from odradek.metadata import standby_state as stored
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.record_codec import MetadataRecord
@@ -93,6 +94,9 @@ class StandbyCommands:
             standby.RESUME: self._resume,
             standby.ANNOUNCE: self._announce,
             standby.REPORT: self._report,
+            standby.CLAIM_BACKUP: self._claim_backup,
+            standby.RENEW_BACKUP: self._renew_backup,
+            standby.FORGET_BACKUP: lambda command: backup_commands.forget(self.image, command, self.now_ms),
             standby.SECRETS: lambda report: [*report_records(self.image, self._sender(report), report["brokers"])],
             # Its commit proves that this controller was still active when the command arrived.
             standby.SYNC: lambda _: [NoOpRecord()],
@@ -182,6 +186,7 @@ class StandbyCommands:
         records += stored.removal_records(image, (stored.POINT_MS, stored.LAG_RECORDS, stored.UNSAVED, stored.LOST_STANDBY))
         records += stored.removal_records(image, (stored.PREDECESSOR_LINK, stored.OTHER_PRIMARY, stored.DISMISSED_STANDBY, stored.SIBLING))
         records += later_point_removal_records(image)
+        records += backup_commands.removal_records(image)
         records += point_text_records(image, fork)
         if self._is_new:
             users = sorted({key.user for key in image.scram.credentials})
@@ -321,6 +326,14 @@ class StandbyCommands:
             # That cluster is still a standby, so a later promotion is a new decision of the operator.
             records.append(value_record(f"{stored.DISMISSED_STANDBY}{standby_id}", None))
         return [*records, *self._servers_records(standby_id, command), *lease_offset_records(self.image, standby_id, ends)]
+
+    def _claim_backup(self, command: Json) -> list[MetadataRecord]:
+        self._sender(command)
+        return backup_commands.claim(self.image, command, self.now_ms)
+
+    def _renew_backup(self, command: Json) -> list[MetadataRecord]:
+        self._sender(command)
+        return backup_commands.renew(self.image, command, self.now_ms)
 
     def _report(self, command: Json) -> list[MetadataRecord]:
         return [*trouble_records(self.image, self._sender(command), str(command["trouble"]), self.now_ms)]

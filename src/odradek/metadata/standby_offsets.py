@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 from zlib import crc32
 
 from odradek.base.identifiers import Uuid
+from odradek.metadata.backup_leases import backup_leases
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.partition_registration import PartitionRegistration
 from odradek.metadata.standby_state import (
@@ -229,9 +230,10 @@ def lease_removal_records(image: MetadataImage, cluster_id: str) -> list[ConfigR
 
 
 def copied_by_standbys(image: MetadataImage, topic_id: Uuid, index: int) -> int | None:
-    """The offset below which every standby has a compacted partition, or None if the cluster has no standby."""
+    """The offset below which every standby and backup has a compacted partition, or None if the cluster has neither."""
     stored = image.configs.of_broker(LEASE_BROKER)
-    rows = [_row(stored, f"{cluster_id}/{topic_id.hex()}", index) for cluster_id in leases_of(image)]
+    holders = [*leases_of(image), *(key for key, lease in backup_leases(image).items() if not lease.is_expired)]
+    rows = [_row(stored, f"{holder}/{topic_id.hex()}", index) for holder in holders]
     return min((0 if row is None else row[0] for row in rows), default=None)
 
 

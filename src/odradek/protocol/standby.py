@@ -14,6 +14,7 @@ A command that does not fit the cluster's role fails with POLICY_VIOLATION. The 
   implies `force`, and never stops the primary, as for a halted standby. `allow_inconsistent` accepts a standby that has no point.
   `later_point` returns to the later point, and `discard_unsaved` does not wait until the records after the point are saved.
 - CANCEL ends a promotion that has not started to change the logs, and resumes the primary's writes.
+- FORGET_BACKUP removes the lease of the continuous backup at `url`.
 """
 
 from __future__ import annotations
@@ -73,6 +74,7 @@ FOLLOW: Final = "follow"
 PROMOTE: Final = "promote"
 CANCEL: Final = "cancel"
 REMOVE: Final = "remove"
+FORGET_BACKUP: Final = "forget_backup"
 # Commands of a standby to its primary.
 ATTACH: Final = "attach"
 RENEW: Final = "renew"
@@ -81,7 +83,10 @@ RESUME: Final = "resume"
 ANNOUNCE: Final = "announce"
 REPORT: Final = "report"
 SYNC: Final = "sync"
-OPERATOR_COMMANDS: Final = (FOLLOW, PROMOTE, CANCEL, REMOVE)
+# Commands of a backup service.
+CLAIM_BACKUP: Final = "claim_backup"
+RENEW_BACKUP: Final = "renew_backup"
+OPERATOR_COMMANDS: Final = (FOLLOW, PROMOTE, CANCEL, REMOVE, FORGET_BACKUP)
 
 # Why a standby does not protect its primary.
 HALTED: Final = "halted"
@@ -89,6 +94,24 @@ STALE: Final = "stale"
 INCOMPLETE: Final = "incomplete"
 # A standby with an older point is stale. This is also the threshold of the alert OdradekStandbyPointOld.
 POINT_AGE_MS_MAX: Final = 60_000
+# Another service takes over a backup whose lease has not been renewed for this long.
+BACKUP_TAKEOVER_MS: Final = 20_000
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BackupStatus:
+    """A continuous backup, as its service has last reported it. `id` is a digest of the URL, for users who may not see that."""
+
+    id: str
+    url: str
+    interval_ms: int
+    # The last point in the bucket.
+    point_ms: int | None
+    point_age_ms: int | None
+    # False after a clean stop. A service that was killed is only silent.
+    is_running: bool
+    silence_ms: int
+    problem: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -151,6 +174,8 @@ class StandbyStatus:
     trimmed_topics: tuple[str, ...] = ()
     # Whether `odradek cluster fork` has made this cluster. The forks of 0.6.0 do not report that.
     is_fork: bool = False
+    # None if the broker is of a release without continuous backups.
+    backups: tuple[BackupStatus, ...] | None = None
 
     @property
     def renewals_ms(self) -> dict[str, int]:
@@ -181,6 +206,9 @@ class StandbyStatus:
         known = {field.name: data[field.name] for field in fields(cls) if field.name in data}
         for name in ("warnings", "incomplete_partitions", "sibling_ids", "trimmed_topics"):
             known[name] = tuple(known.get(name, ()))
+        if known.get("backups") is not None:
+            names = [field.name for field in fields(BackupStatus)]
+            known["backups"] = tuple(BackupStatus(**{name: backup[name] for name in names}) for backup in known["backups"])
         return cls(**known)
 
 

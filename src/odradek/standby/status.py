@@ -6,10 +6,11 @@ from typing import Final
 
 from odradek.config.broker.standby_link import StandbyLink
 from odradek.metadata import standby_state as stored
+from odradek.metadata.backup_leases import BACKUP, backup_leases
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.standby_offsets import later_point, leases_of
 from odradek.metadata.standby_reports import reported_troubles
-from odradek.protocol.standby import StandbyStatus
+from odradek.protocol.standby import BackupStatus, StandbyStatus
 from odradek.standby import inherited_defaults, link_warnings, separate_users
 
 RESTORED: Final = "this cluster was restored from a standby's backup; `odradek standby promote --force` makes it accept writes"
@@ -100,4 +101,21 @@ def standby_status(image: MetadataImage, cluster_id: str, now_ms: int) -> Standb
         sibling_ids=tuple(sorted(stored.values_under(image, stored.SIBLING))),
         is_full=state.is_full,
         trimmed_topics=state.trimmed_topics,
+        backups=backup_statuses(image, now_ms),
+    )
+
+
+def backup_statuses(image: MetadataImage, now_ms: int) -> tuple[BackupStatus, ...]:
+    return tuple(
+        BackupStatus(
+            id=key.removeprefix(BACKUP),
+            url=lease.url,
+            interval_ms=lease.interval_ms,
+            point_ms=lease.point_ms,
+            point_age_ms=None if lease.point_ms is None else max(0, now_ms - lease.point_ms),
+            is_running=bool(lease.writer),
+            silence_ms=abs(now_ms - lease.renewed_ms),
+            problem=lease.problem,
+        )
+        for key, lease in sorted(backup_leases(image).items())
     )

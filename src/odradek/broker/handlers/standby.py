@@ -10,14 +10,17 @@ import asyncio
 from dataclasses import asdict, replace
 from typing import Final, cast
 
+from odradek import __version__
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused, SettingError
 from odradek.broker.handlers import standby_secrets
 from odradek.broker.node import Node
 from odradek.broker.requests.context import RequestContext
+from odradek.config.broker.security_settings import AUTHORIZER_CLASS_NAME
 from odradek.config.broker.standby_link import ENCRYPTED, KEY_ID, SHARED_SECRET, StandbyLink
 from odradek.controller.fork import stops_copied_connectors
 from odradek.metadata import standby_state as stored
+from odradek.metadata.backup_leases import BACKUP, backup_leases
 from odradek.metadata.restore_generation import generation_of
 from odradek.metadata.standby_offsets import leases_of, point_texts
 from odradek.protocol import standby
@@ -25,6 +28,7 @@ from odradek.protocol.messages.describe_configs import DescribeConfigsRequest, D
 from odradek.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse
 from odradek.protocol.standby import Json
 from odradek.security.acl import AclOperation, ResourceKind
+from odradek.security.client_identity import ANONYMOUS
 from odradek.standby.status import standby_status
 
 # FOLLOW tries this many of the primary's servers.
@@ -58,6 +62,8 @@ async def _answer(node: Node, query: Json, context: RequestContext) -> Json:
             # The dispatcher drives a handler without a task until it first suspends.
             await asyncio.sleep(0)
             snapshot = await node.open_standby().snapshots.take(query)
+            if query["cluster_id"].startswith(BACKUP):
+                snapshot["backup"] = _backup_details(node, query["cluster_id"], context)
             return snapshot | {"servers": _servers(node, context)} | _other_standbys(node, query["cluster_id"])
         case standby.PREPARE:
             return node.open_standby().snapshots.prepare()
@@ -78,7 +84,21 @@ def _status(node: Node, context: RequestContext) -> Json:
         status = replace(status, has_unheard_standby=True)
     if node.access is not None and not node.access.can(context, AclOperation.DESCRIBE_CONFIGS, ResourceKind.CLUSTER):
         status = replace(status, peer_servers="", problem="", warnings=(), incomplete_partitions=(), trimmed_topics=())
+        status = replace(status, backups=tuple(replace(backup, url="", problem="") for backup in status.backups or ()))
     return status.to_json()
+
+
+def _backup_details(node: Node, key: str, context: RequestContext) -> Json:
+    """What a backup needs in addition to a standby's snapshot."""
+    lease = backup_leases(node.image).get(key)
+    return {
+        "time_ms": node.clock.now_ms(),
+        "writer": "" if lease is None else lease.writer,
+        "head": "" if lease is None else lease.head,
+        "is_secured": bool(node.configuration.static[AUTHORIZER_CLASS_NAME]) or context.principal != ANONYMOUS,
+        "secret_id": "" if node.credentials is None else node.credentials.used_id or "",
+        "release": __version__,
+    }
 
 
 async def _saved(node: Node) -> Json:

@@ -15,6 +15,7 @@ from odradek.base.errors import RequestRefused
 from odradek.broker.standby.parts import CALL_ERRORS, StandbyParts, reason_of
 from odradek.broker.standby.term import RENEWAL_MS_MAX, RETRY_S, WATCH_INTERVAL_S, TermContext, run_all
 from odradek.config.broker.own_settings import STANDBY_LEASE_MS
+from odradek.controller import backup_commands
 from odradek.controller.standby_commands import expired_leases
 from odradek.metadata import standby_state as stored
 from odradek.metadata.image import MetadataImage
@@ -63,6 +64,8 @@ class PrimaryDuties:
                 check_ms += min(lease_ms // 2, LEASE_CHECK_MS_MAX)
                 if await self._context.commit(lambda image: expired_leases(image, self._parts.clock.now_ms(), lease_ms)):
                     log.warning("a standby was away for longer than odradek.standby.lease.ms; tombstones are no longer kept for it")
+                if await self._context.commit(lambda image: backup_commands.expiry_records(image, self._parts.clock.now_ms(), lease_ms)):
+                    log.warning("a backup was away for longer than odradek.standby.lease.ms; its next start copies everything again")
             await asyncio.sleep(RETRY_S)
 
     async def _check_own_settings(self) -> None:

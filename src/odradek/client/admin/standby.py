@@ -85,6 +85,13 @@ class Standby:
         """
         await self._send({"op": standby.REMOVE, "cluster_id": cluster_id}, is_dry_run=is_dry_run)
 
+    async def forget_backup(self, url: str, *, is_dry_run: bool = False) -> None:
+        """Stop reporting a continuous backup that no longer runs, and end its lease. The bucket is not changed.
+
+        >>> await admin.standby.forget_backup("s3://backups/old")
+        """
+        await self._send({"op": standby.FORGET_BACKUP, "url": url}, is_dry_run=is_dry_run)
+
     async def saved(self, broker_ids: Collection[int]) -> Outcomes[int, list[SavedRecords]]:
         """The divergent records that each broker saved when the cluster rejoined or was promoted.
 

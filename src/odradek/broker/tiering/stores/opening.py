@@ -15,10 +15,11 @@ def open_store(address: StoreAddress, filesystem: FileSystem) -> BucketStore:
     Raises:
         StoreRefused: the client library is not installed, or does not know an option.
     """
-    return BucketStore(_bucket(address, filesystem))
+    return BucketStore(open_bucket(address, filesystem))
 
 
-def _bucket(address: StoreAddress, filesystem: FileSystem) -> Bucket:
+def open_bucket(address: StoreAddress, filesystem: FileSystem) -> Bucket:
+    """Like `open_store`, for objects other than segments."""
     if address.scheme == "file":
         return DirectoryBucket(filesystem, address.path)
     # Imported lazily, so that nodes without an object store do not need the library.

@@ -1,0 +1,86 @@
+"""Decides the commands that change a backup's lease (`metadata/backup_leases.py`). Each is idempotent, and a late one changes nothing."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from odradek.base.error_codes import ErrorCode
+from odradek.base.errors import RequestRefused
+from odradek.base.identifiers import Uuid
+from odradek.metadata.backup_leases import BackupLease, backup_leases, lease_key
+from odradek.metadata.image import MetadataImage
+from odradek.metadata.record_codec import MetadataRecord
+from odradek.metadata.standby_offsets import lease_offset_records
+from odradek.metadata.standby_state import value_record
+from odradek.protocol.standby import BACKUP_TAKEOVER_MS, Json
+
+BACKUPS_MAX: Final = 8
+TEXT_LENGTH_MAX: Final = 1_000
+
+
+def claim(image: MetadataImage, command: Json, now_ms: int) -> list[MetadataRecord]:
+    """Give the lease to a writer, unless another one still renews it."""
+    url, writer = _text(command["url"]), _text(command["writer"])
+    leases = backup_leases(image)
+    present = leases.get(lease_key(url))
+    claimed = BackupLease(url, int(command["interval_ms"]), now_ms, writer)
+    if present is None:
+        if len(leases) >= BACKUPS_MAX:
+            message = f"The cluster already has {BACKUPS_MAX} backups. Remove one with `odradek backup forget`."
+            raise RequestRefused(ErrorCode.INVALID_CONFIG, message)
+        return [claimed.record()]
+    if present.writer == writer:
+        return []
+    if present.writer and abs(now_ms - present.renewed_ms) < BACKUP_TAKEOVER_MS:
+        raise RequestRefused(ErrorCode.POLICY_VIOLATION, "Another service writes this backup.")
+    return [claimed._replace(head=present.head, point_ms=present.point_ms).record()]
+
+
+def renew(image: MetadataImage, command: Json, now_ms: int) -> list[MetadataRecord]:
+    """A renewal without `ends` comes from a writer that is still starting, and leaves the last entry as it is."""
+    key = command["cluster_id"]
+    lease = backup_leases(image).get(key)
+    if lease is None or not lease.writer or lease.writer != command["writer"]:
+        raise RequestRefused(ErrorCode.POLICY_VIOLATION, "This service no longer has the backup's lease.")
+    if int(command["number"]) <= lease.number:
+        return []
+    writer = "" if command["is_released"] else lease.writer
+    lease = lease._replace(renewed_ms=now_ms, writer=writer, number=int(command["number"]), problem=command["problem"][:TEXT_LENGTH_MAX])
+    if "ends" not in command:
+        return [lease.record()]
+    point_ms = lease.point_ms if command["point_ms"] is None else int(command["point_ms"])
+    ends = {Uuid(bytes.fromhex(topic)): [int(end) for end in offsets] for topic, offsets in command["ends"].items()}
+    return [lease._replace(head=_text(command["head"]), point_ms=point_ms).record(), *lease_offset_records(image, key, ends)]
+
+
+def forget(image: MetadataImage, command: Json, now_ms: int) -> list[MetadataRecord]:
+    lease = backup_leases(image).get(lease_key(_text(command["url"])))
+    if lease is None:
+        return []
+    if lease.writer and abs(now_ms - lease.renewed_ms) < BACKUP_TAKEOVER_MS:
+        raise RequestRefused(ErrorCode.POLICY_VIOLATION, "A service still writes this backup. Stop it first.")
+    return _removal_records(image, lease_key(lease.url))
+
+
+def removal_records(image: MetadataImage) -> list[MetadataRecord]:
+    """For a cluster that becomes a standby or a fork, and so is not the one that the backups have."""
+    return [record for key in backup_leases(image) for record in _removal_records(image, key)]
+
+
+def expiry_records(image: MetadataImage, now_ms: int, lease_ms: int) -> list[MetadataRecord]:
+    """End the leases that were not renewed. Tombstones may then be removed, so those backups cannot continue from their last entries."""
+    records: list[MetadataRecord] = []
+    for key, lease in backup_leases(image).items():
+        if not lease.is_expired and now_ms - lease.renewed_ms > max(lease_ms, BACKUP_TAKEOVER_MS):
+            records += [lease._replace(writer="", head="", is_expired=True).record(), *lease_offset_records(image, key, {})]
+    return records
+
+
+def _removal_records(image: MetadataImage, key: str) -> list[MetadataRecord]:
+    return [value_record(key, None), *lease_offset_records(image, key, {})]
+
+
+def _text(value: object) -> str:
+    if not isinstance(value, str) or len(value) > TEXT_LENGTH_MAX:
+        raise ValueError(f"a text of at most {TEXT_LENGTH_MAX} characters")
+    return value

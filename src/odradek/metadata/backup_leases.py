@@ -1,0 +1,49 @@
+"""The leases of a cluster's continuous backups, stored in its metadata (docs/internals/backup.md).
+
+A lease keeps tombstones as a standby's does. It also names the one service that writes the backup, and its last entry. Once a lease has
+expired, it keeps nothing, but the status reports the backup until it runs again or an operator runs `odradek backup forget`.
+"""
+
+from __future__ import annotations
+
+import json
+from hashlib import sha256
+from typing import Final, NamedTuple
+
+from odradek.metadata.image import MetadataImage
+from odradek.metadata.standby_state import value_record, values_under
+from odradek.protocol.internal_records.metadata import ConfigRecord
+
+BACKUP: Final = "backup."
+KEY_DIGITS: Final = 16
+
+
+class BackupLease(NamedTuple):
+    url: str
+    interval_ms: int
+    renewed_ms: int
+    # Empty after a clean stop, and after the lease has expired.
+    writer: str
+    # Counts the writer's renewals, so that a late one changes nothing.
+    number: int = 0
+    head: str = ""
+    point_ms: int | None = None
+    problem: str = ""
+    is_expired: bool = False
+
+    def record(self) -> ConfigRecord:
+        return value_record(lease_key(self.url), json.dumps(self._asdict(), separators=(",", ":")))
+
+
+def lease_key(url: str) -> str:
+    """It takes the place of a standby's cluster id, in snapshots and in the lease's offsets."""
+    return BACKUP + sha256(url.encode()).hexdigest()[:KEY_DIGITS]
+
+
+def backup_leases(image: MetadataImage) -> dict[str, BackupLease]:
+    """By `lease_key`. The keys of later releases are ignored."""
+    leases = {}
+    for digest, text in values_under(image, BACKUP).items():
+        data = json.loads(text)
+        leases[BACKUP + digest] = BackupLease(**{name: data[name] for name in BackupLease._fields if name in data})
+    return leases
