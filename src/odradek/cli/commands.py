@@ -51,6 +51,7 @@ GROUPS: Final = {
     },
     "operations": {
         "cluster": ("cluster", "COMMAND"),
+        "backup": ("backup", "COMMAND"),
         "standby": ("standby", "COMMAND"),
         "broker": ("broker", "COMMAND"),
         "config": ("config", "COMMAND"),

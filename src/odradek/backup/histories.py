@@ -1,0 +1,86 @@
+"""What a bucket has, according to its listing, and which point a restore uses.
+
+A bucket has one history for each cluster that backs up to it, and another after each restore or promotion. Suppose a cluster was lost on
+Monday, and its replacement backs up to the same bucket. Then Sunday selects a point of the first history, and Tuesday one of the second.
+If two histories ran at the same time, the user must name one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+
+from odradek.backup.errors import BackupError
+from odradek.backup.names import BASE, DATA, POINT, ObjectName, parse_name
+from odradek.base.units import time_text
+from odradek.broker.tiering.stores.bucket import StoredObject
+
+
+@dataclass(slots=True)
+class History:
+    """The data objects are only counted, so that memory does not follow the data."""
+
+    name: str
+    # By sequence and writer.
+    entries: dict[tuple[int, str], ObjectName] = field(default_factory=dict)
+    bases: list[ObjectName] = field(default_factory=list)
+    # The sizes of the entries and bases.
+    sizes: dict[ObjectName, int] = field(default_factory=dict)
+    size_bytes: int = 0
+    objects_count: int = 0
+    last_sequence: int = 0
+
+    @property
+    def points(self) -> list[ObjectName]:
+        """The points in the order of their writing, without those whose base has expired."""
+        first_sequence = min((base.first_sequence for base in self.bases), default=0)
+        return sorted(name for name in self.entries.values() if name.kind == POINT and name.sequence >= first_sequence)
+
+
+def histories_in(objects: Iterable[StoredObject]) -> dict[str, History]:
+    histories: dict[str, History] = {}
+    for text, size in objects:
+        name = parse_name(text)
+        if name is None:
+            continue
+        if name.history not in histories:
+            histories[name.history] = History(name.history)
+        history = histories[name.history]
+        history.size_bytes += size
+        history.objects_count += 1
+        history.last_sequence = max(history.last_sequence, name.sequence)
+        if name.kind == BASE:
+            history.bases.append(name)
+        elif name.kind != DATA:
+            history.entries[name.sequence, name.writer] = name
+        if name.kind != DATA:
+            history.sizes[name] = size
+    return histories
+
+
+def choose_point(histories: Mapping[str, History], at_ms: int | None, history_name: str | None = None) -> ObjectName:
+    """The last point that is not after `at_ms`, or the last of all. `history_name` may also be a cluster id.
+
+    Raises:
+        BackupError: there is no such point, or the history is ambiguous.
+    """
+    points = {name: found for name, history in histories.items() if (found := history.points)}
+    if not points:
+        raise BackupError("the bucket has no point of a backup; check its URL")
+    if history_name is not None:
+        named = {name: found for name, found in points.items() if history_name in (name, name.partition("/")[0])}
+        if not named:
+            raise BackupError(f"the bucket has no history {history_name}, but only {', '.join(sorted(points))}")
+        points = named
+    candidates = []
+    for found in points.values():
+        candidates += [point for point in found if at_ms is None or point.time_ms <= at_ms][-1:]
+    if not candidates:
+        earliest_ms = min(point.time_ms for found in points.values() for point in found)
+        raise BackupError(f"the backup has no point that early; its first is from {time_text(earliest_ms)}")
+    chosen = max(candidates, key=lambda point: point.time_ms)
+    started_ms = points[chosen.history][0].time_ms
+    concurrent = sorted(point.history for point in candidates if point.time_ms >= started_ms)
+    if len(concurrent) > 1:
+        raise BackupError(f"several clusters have written to the bucket at that time; choose with --history: {', '.join(concurrent)}")
+    return chosen

@@ -1,0 +1,69 @@
+"""The writer's side of a backup's lease. Each renewal reports the last entry, so any service can continue from it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from itertools import count
+from typing import Final, final
+
+from odradek.backup.source import CLUSTER_ERRORS, Source
+from odradek.base.error_codes import ErrorCode
+from odradek.base.errors import OdradekError, RequestRefused
+from odradek.protocol import standby
+from odradek.protocol.standby import BACKUP_TAKEOVER_MS
+
+# Longer than the default interval, so a backup that reaches its points renews only with them.
+RENEWAL_INTERVAL_S: Final = 0.45 * BACKUP_TAKEOVER_MS / 1000
+RETRY_S: Final = 0.5
+
+
+class LeaseLost(OdradekError):
+    """Another writer has the lease, or the cluster is no longer the same primary in the same history."""
+
+
+@final
+class Lease:
+    """`problem` returns why the backup reaches no point, or an empty string."""
+
+    def __init__(self, source: Source, writer: str, problem: Callable[[], str]) -> None:
+        self._source = source
+        self._writer = writer
+        self._problem = problem
+        self._numbers = count(1)
+        self._renewed_s = 0.0
+        self.head = ""
+        self.point_ms: int | None = None
+        # The cluster may remove the tombstones below these offsets. None leaves the offsets that it has.
+        self.ends: Mapping[str, list[int]] | None = None
+
+    async def renew(self, *, is_released: bool = False) -> None:
+        """Raises LeaseLost, or one of `CLUSTER_ERRORS`."""
+        self._renewed_s = asyncio.get_running_loop().time()
+        renewal = {"writer": self._writer, "number": next(self._numbers), "problem": self._problem(), "is_released": is_released}
+        if self.ends is not None:
+            renewal |= {"head": self.head, "point_ms": self.point_ms, "ends": self.ends}
+        try:
+            await self._source.command(standby.RENEW_BACKUP, renewal)
+        except RequestRefused as error:
+            if error.code in (ErrorCode.POLICY_VIOLATION, ErrorCode.INCONSISTENT_CLUSTER_ID):
+                raise LeaseLost(error.message) from error
+            raise
+
+    async def renew_until_stored(self) -> None:
+        """For lower offsets, which must be in force before records are fetched again. Raises LeaseLost."""
+        while True:
+            with suppress(*CLUSTER_ERRORS):
+                return await self.renew()
+            await asyncio.sleep(RETRY_S)
+
+    async def keep(self) -> None:
+        """Renew the lease whenever no entry has. Raises LeaseLost."""
+        loop = asyncio.get_running_loop()
+        self._renewed_s = loop.time()
+        while True:
+            renewed_s = self._renewed_s
+            await asyncio.sleep(renewed_s + RENEWAL_INTERVAL_S - loop.time())
+            if self._renewed_s == renewed_s:
+                await self.renew_until_stored()

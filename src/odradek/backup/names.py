@@ -1,0 +1,57 @@
+"""The names of a backup's objects. One listing shows all points and their times, without reading an object.
+
+>>> str(ObjectName("east/0", 41, "9f2c41d07a3e", POINT, 1_800_000_000_000))
+'east/0/000000000041-9f2c41d07a3e-1800000000000.point'
+"""
+
+from __future__ import annotations
+
+import re
+from hashlib import sha256
+from typing import Final, NamedTuple
+
+POINT: Final = "point"
+PART: Final = "part"
+BASE: Final = "base"
+DATA: Final = "data"
+WRITER_DIGITS: Final = 12
+
+_PLAIN_ID: Final = re.compile(r"[A-Za-z0-9_-]{1,64}")
+_NAME: Final = re.compile(r"([A-Za-z0-9_-]+/\d+)/(\d{12})-([0-9a-f]{12})-(\d+)(?:-(\d+))?\.(point|part|base|data)", re.ASCII)
+
+
+class ObjectName(NamedTuple):
+    """`number` is a Unix time in milliseconds, except in a data object, where it counts that writer's objects."""
+
+    history: str
+    sequence: int
+    writer: str
+    kind: str
+    number: int
+    # In a base, the first entry whose point uses it.
+    first_sequence: int = 0
+
+    def __str__(self) -> str:
+        first = f"-{self.first_sequence}" if self.kind == BASE else ""
+        return f"{self.history}/{self.sequence:012}-{self.writer}-{self.number}{first}.{self.kind}"
+
+    @property
+    def time_ms(self) -> int:
+        assert self.kind != DATA
+        return self.number
+
+
+def parse_name(text: str) -> ObjectName | None:
+    """None for an object that no backup has written."""
+    match = _NAME.fullmatch(text)
+    if match is None:
+        return None
+    history, sequence, writer, number, first_sequence, kind = match.groups()
+    name = ObjectName(history, int(sequence), writer, kind, int(number), int(first_sequence or 0))
+    return name if str(name) == text else None
+
+
+def history_name(cluster_id: str, generation: int) -> str:
+    """The folder of a history. Kafka accepts any text as a cluster id, but stores do not accept it in a name."""
+    folder = cluster_id if _PLAIN_ID.fullmatch(cluster_id) else sha256(cluster_id.encode()).hexdigest()
+    return f"{folder}/{generation}"

@@ -1,0 +1,130 @@
+"""The backup service. It writes while it has the cluster's lease for its URL, and otherwise waits for that lease.
+
+So every machine of a cluster can run the same command, and one of them writes. No outage of the cluster or the store ends the service.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import random
+from contextlib import suppress
+from typing import Final, final
+
+from odradek.backup.errors import BackupError
+from odradek.backup.lease import LeaseLost
+from odradek.backup.names import WRITER_DIGITS
+from odradek.backup.source import CLUSTER_ERRORS, Source, cluster_status, reason_of
+from odradek.backup.writer import Settings, Writer
+from odradek.base.error_codes import ErrorCode
+from odradek.base.errors import RequestRefused
+from odradek.client.connection.requester import Requester
+from odradek.protocol import standby
+from odradek.protocol.standby import BACKUP_TAKEOVER_MS
+
+log = logging.getLogger("odradek.backup")
+
+CLAIM_INTERVAL_S: Final = 2.0
+RELEASE_TIMEOUT_S: Final = 2.0
+# A problem is logged once it has lasted this long.
+PROBLEM_CHECK_S: Final = 5.0
+
+
+@final
+class BackupService:
+    def __init__(self, settings: Settings, requester: Requester, rng: random.Random) -> None:
+        self._settings = settings
+        self._requester = requester
+        self._rng = rng
+        self._writer: Writer | None = None
+        self._problem = ""
+        # Why this service does not write although nothing is wrong, or an empty string.
+        self.waits_because = ""
+
+    @property
+    def problem(self) -> str:
+        """Why no new point is written, or an empty string."""
+        return self._problem if self._writer is None else self._writer.problem
+
+    @property
+    def point_ms(self) -> int | None:
+        """The time of the last point that this service has written since it got the lease."""
+        return None if self._writer is None else self._writer.lease.point_ms
+
+    async def run(self) -> None:
+        """Run until cancelled. Raises BackupError if this cluster or this user cannot write the backup."""
+        logging_problems = asyncio.create_task(self._log_problems(), name="backup problems")
+        try:
+            while True:
+                try:
+                    await self._claim_and_write()
+                except CLUSTER_ERRORS as error:
+                    _raise_if_lasting(error)
+                    self._problem = reason_of(error)
+                await asyncio.sleep(CLAIM_INTERVAL_S)
+        finally:
+            logging_problems.cancel()
+
+    async def _claim_and_write(self) -> None:
+        status = await cluster_status(self._requester)
+        self._problem = ""
+        if not status.accepts_writes:
+            self._wait(f"the cluster's role is {status.role}, and only a primary is backed up")
+            return
+        if status.backups is None:
+            raise RequestRefused(ErrorCode.UNSUPPORTED_VERSION, "A broker runs a release of Odradek without backups. Upgrade it.")
+        known = next((backup for backup in status.backups if backup.url == self._settings.url), None)
+        if known is not None and known.is_running and known.silence_ms < BACKUP_TAKEOVER_MS:
+            self._wait("another service writes this backup")
+            return
+        source = Source(self._requester, status.cluster_id, self._settings.url)
+        name = f"{self._rng.getrandbits(4 * WRITER_DIGITS):0{WRITER_DIGITS}x}"
+        await source.command(standby.CLAIM_BACKUP, {"writer": name, "url": self._settings.url, "interval_ms": self._settings.interval_ms})
+        self.waits_because = ""
+        log.info("the backup has started", extra={"url": self._settings.url, "writer": name})
+        try:
+            await self._write(source, name, is_fork=status.is_fork)
+        except LeaseLost as error:
+            log.info("the backup has lost its lease", extra={"reason": str(error)})
+        finally:
+            writer, self._writer = self._writer, None
+            # The next service then need not wait for the lease.
+            with suppress(*CLUSTER_ERRORS, LeaseLost, TimeoutError):
+                async with asyncio.timeout(RELEASE_TIMEOUT_S):
+                    if writer is not None:
+                        await writer.lease.renew(is_released=True)
+
+    async def _write(self, source: Source, name: str, *, is_fork: bool) -> None:
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                self._writer = Writer(self._settings, source, name, tasks)
+                await self._writer.run(is_fork=is_fork)
+        except ExceptionGroup as group:
+            error: Exception = group
+            while isinstance(error, ExceptionGroup):
+                error = error.exceptions[0]
+            raise error from group
+
+    def _wait(self, reason: str) -> None:
+        if reason != self.waits_because:
+            log.info("the backup is waiting", extra={"reason": reason})
+        self.waits_because = reason
+
+    async def _log_problems(self) -> None:
+        had_problem = is_logged = False
+        while True:
+            await asyncio.sleep(PROBLEM_CHECK_S)
+            problem = self.problem
+            if problem and had_problem and not is_logged:
+                log.warning("the backup has a problem, and keeps retrying", extra={"url": self._settings.url, "reason": problem})
+            elif is_logged and not problem:
+                log.info("the backup has recovered", extra={"url": self._settings.url})
+            is_logged = bool(problem) and had_problem
+            had_problem = bool(problem)
+
+
+def _raise_if_lasting(error: Exception) -> None:
+    if isinstance(error, RequestRefused) and error.code is ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
+        raise BackupError(f"only an administrator can take a backup: {reason_of(error)}") from error
+    if isinstance(error, RequestRefused) and error.code in (ErrorCode.UNSUPPORTED_VERSION, ErrorCode.INVALID_CONFIG):
+        raise BackupError(f"this cluster cannot be backed up: {reason_of(error)}") from error

@@ -1,0 +1,260 @@
+"""Writes the points of one history for as long as it has the lease.
+
+Each round takes a snapshot, fetches every partition up to it, and stores one entry. If the fetch has met a gap or an error, the records are
+kept, and the round is repeated with a new snapshot. A base is built alongside, and takes effect between two rounds.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from concurrent.futures import Executor
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Final, final
+
+from odradek.backup import bases
+from odradek.backup.chain import Chain
+from odradek.backup.errors import BackupError, DamagedObject
+from odradek.backup.expiry import BASES_PER_WINDOW, expire
+from odradek.backup.fetching import Fetcher, Target
+from odradek.backup.format import Base, Entry, Extent, Position, encode_header
+from odradek.backup.histories import History, histories_in
+from odradek.backup.lease import Lease, LeaseLost
+from odradek.backup.names import ObjectName, history_name
+from odradek.backup.packing import Packer, Sizes
+from odradek.backup.positions import align, compacted_ends, partitions_of, position_at
+from odradek.backup.reader import MISSING, ClusterState, HistoryReader
+from odradek.backup.source import CLUSTER_ERRORS, Source, Taken, reason_of
+from odradek.backup.store import Store
+from odradek.base.backoff import Backoff
+from odradek.base.error_codes import ErrorCode
+from odradek.base.errors import RequestRefused
+from odradek.broker.tiering.stores.bucket import Bucket
+from odradek.standby.snapshot import PartitionKey
+
+log = logging.getLogger("odradek.backup")
+
+# With the upload, a point is then at most ten seconds old.
+INTERVAL_MS_DEFAULT: Final = 8_000
+WINDOW_MS_DEFAULT: Final = 7 * 86_400_000
+RETRY_S: Final = Backoff(0.1, 4.0)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Settings:
+    """`threads` run the blocking calls of `bucket`, which is at `url`."""
+
+    url: str
+    bucket: Bucket
+    threads: Executor
+    interval_ms: int = INTERVAL_MS_DEFAULT
+    window_ms: int = WINDOW_MS_DEFAULT
+    sizes: Sizes = field(default_factory=Sizes)
+
+
+@final
+class Writer:
+    """The writer `name` has claimed the lease. Its background work runs in `tasks`."""
+
+    def __init__(self, settings: Settings, source: Source, name: str, tasks: asyncio.TaskGroup) -> None:
+        self._settings = settings
+        self._source = source
+        self._name = name
+        self._tasks = tasks
+        self._store = Store(settings.bucket, settings.threads)
+        self.lease = Lease(source, name, lambda: self.problem)
+        self._round_problem = ""
+        self._base_problem = ""
+        self._expiry_problem = ""
+        self._divergences: dict[PartitionKey, Position] = {}
+        self._positions: dict[PartitionKey, Position] = {}
+        # The entry up to which a base is being built, and the task that returns its extents.
+        self._building: tuple[int, asyncio.Task[list[Extent]]] | None = None
+        self._expiring: asyncio.Task[None] | None = None
+        # `_start` sets these.
+        self._history = ""
+        self._chain: Chain
+        self._taken: Taken
+        self._packer: Packer
+        self._fetcher: Fetcher
+
+    @property
+    def problem(self) -> str:
+        return self._store.problem or self._round_problem or self._base_problem or self._expiry_problem
+
+    async def run(self, *, is_fork: bool) -> None:
+        """Run until cancelled.
+
+        Raises:
+            LeaseLost: the service has to claim the lease again.
+            BackupError: this cluster must not write to the bucket.
+        """
+        self._tasks.create_task(self.lease.keep(), name="backup lease")
+        await self._start(is_fork=is_fork)
+        loop, failures_count = asyncio.get_running_loop(), 0
+        while True:
+            await self._finish_base()
+            started_s = loop.time()
+            if await self._reach_point():
+                failures_count = 0
+                await asyncio.sleep(started_s + self._settings.interval_ms / 1000 - loop.time())
+            else:
+                await asyncio.sleep(RETRY_S.delay(failures_count))
+                failures_count += 1
+
+    async def _snapshot(self) -> Taken:
+        """Retry until the cluster has one. Raises LeaseLost."""
+        attempt = 0
+        while True:
+            try:
+                taken = await self._source.snapshot()
+                break
+            except CLUSTER_ERRORS as error:
+                if isinstance(error, RequestRefused) and error.code in (ErrorCode.POLICY_VIOLATION, ErrorCode.INCONSISTENT_CLUSTER_ID):
+                    raise LeaseLost(reason_of(error)) from error
+                self._round_problem = f"the cluster has no snapshot: {reason_of(error)}"
+            await asyncio.sleep(RETRY_S.delay(attempt))
+            attempt += 1
+        if taken.writer != self._name or self._history not in ("", history_name(taken.origin.cluster_id, taken.origin.generation)):
+            raise LeaseLost("the lease has ended, or the cluster has started a new history")
+        return taken
+
+    async def _start(self, *, is_fork: bool) -> None:
+        taken = await self._snapshot()
+        self._history = history_name(taken.origin.cluster_id, taken.origin.generation)
+        histories = await self._store.call(lambda: histories_in(self._store.bucket.objects()))
+        if is_fork and any(name.partition("/")[0] != self._history.partition("/")[0] for name in histories):
+            raise BackupError(f"this cluster is a rehearsal or a fork, and {self._settings.url} has another's backup; give it its own URL")
+        history = histories.get(self._history, History(self._history))
+        self._chain = Chain(self._history, self._name, history.last_sequence + 1)
+        self._packer = Packer(self._store, self._tasks, self._settings.sizes, self._chain.next_data_name)
+        self._fetcher = Fetcher(self._source.requester, self._packer, self._settings.sizes)
+        reader = HistoryReader(self._store.bucket, history)
+        head = await self._store.call(lambda: _intact_head(reader, taken.head))
+        if head is None:
+            self._taken = taken._replace(topics={})
+            self.lease.ends = {}
+            await self.lease.renew_until_stored()
+            await self._write_base(self._chain.sequence - 1, [])
+        else:
+            self._taken, self._positions = taken._replace(topics=head.topics), head.positions
+            self._chain.resume(reader.listed(head.entry.base), head.entry)
+            self._start_expiry()
+
+    async def _reach_point(self) -> bool:
+        taken = await self._snapshot()
+        aligned = align(self._taken.topics, self._positions, self._divergences, taken.topics)
+        if aligned.truncations and not self._packer.is_empty:
+            await self._write_entry(is_point=False)
+        self._taken, self._positions, self._divergences = taken._replace(topics=aligned.topics), aligned.positions, {}
+        if aligned.truncations:
+            log.info("the cluster no longer has records as they were copied", extra={"partitions": len(aligned.truncations)})
+            self._abandon_base()
+            self._chain.truncate(aligned.truncations)
+            await self._write_entry(is_point=False)
+            await self.lease.renew_until_stored()
+        if not await self._fetch_all():
+            return False
+        self._round_problem = ""
+        entry = await self._write_entry(is_point=True)
+        if self._building is None and abs(taken.time_ms - self._chain.base.time_ms) >= self._settings.window_ms / BASES_PER_WINDOW:
+            self._building = (self._chain.sequence - 1, self._tasks.create_task(self._build_base(entry, self._taken), name="backup base"))
+            self.lease.ends = {}
+        return True
+
+    async def _fetch_all(self) -> bool:
+        """Returns whether the copy now equals the snapshot."""
+        topics, positions = self._taken.topics, self._positions
+        targets = {key: position_at(point) for key, point in partitions_of(topics)}
+        is_exact, is_backlog = True, False
+        while behind := [key for key, target in targets.items() if positions[key].end < target.end]:
+            wanted = {key: Target(topics[key[0]].name, targets[key], topics[key[0]].is_compacted) for key in behind}
+            try:
+                findings = await self._fetcher.fetch(positions, wanted, self._settings.sizes.part)
+            except CLUSTER_ERRORS as error:
+                self._round_problem = reason_of(error)
+                return False
+            is_exact = is_exact and findings.is_exact
+            self._round_problem = findings.problem
+            self._divergences |= findings.divergences
+            # Only the objects of an entry without a point are reused, so the rest of a large backlog gets one too.
+            if self._packer.added_bytes >= (self._settings.sizes.object_max if is_backlog else self._settings.sizes.part):
+                is_backlog = True
+                await self._write_entry(is_point=False)
+            if findings.problem or findings.divergences:
+                return False
+        return is_exact
+
+    async def _write_entry(self, *, is_point: bool) -> Entry:
+        extents, inline = await self._packer.take(may_inline=True)
+        name, entry = self._chain.append(self._taken, self._positions, extents, is_point=is_point)
+        await self._store.put(str(name), [encode_header(str(name), entry), *inline])
+        self.lease.head = str(name)
+        self.lease.ends = compacted_ends(self._taken.topics, self._positions) if self._building is None else {}
+        if is_point:
+            self.lease.point_ms = name.time_ms
+        with suppress(*CLUSTER_ERRORS):
+            await self.lease.renew()
+        return entry
+
+    async def _build_base(self, entry: Entry, point: Taken) -> list[Extent]:
+        def on_problem(problem: str) -> None:
+            self._base_problem = problem and f"old records cannot expire, because {problem}"
+
+        await self.lease.renew_until_stored()
+        reused, holes = bases.plan(point.topics, await self._store.call(lambda: bases.reusable_extents(self._reader(), entry)))
+        async with asyncio.TaskGroup() as uploads:
+            packer = Packer(self._store, uploads, self._settings.sizes, self._chain.next_data_name)
+            fetcher = Fetcher(self._source.requester, packer, self._settings.sizes)
+            return sorted([*reused, *await bases.fill(holes, lambda: self._taken.topics, fetcher, packer, on_problem)])
+
+    def _abandon_base(self) -> None:
+        if self._building is not None:
+            self._building[1].cancel()
+            self._building, self._base_problem = None, ""
+
+    async def _finish_base(self) -> None:
+        if self._building is not None and self._building[1].done():
+            sequence, task = self._building
+            await self._write_base(sequence, task.result())
+            self._building = None
+
+    async def _write_base(self, sequence: int, extents: list[Extent]) -> None:
+        name = str(self._chain.rebase(sequence, self._taken.time_ms))
+        await self._store.put(name, [encode_header(name, Base(extents=extents))])
+        self._start_expiry()
+
+    def _start_expiry(self) -> None:
+        if self._expiring is None or self._expiring.done():
+            self._expiring = self._tasks.create_task(self._expire(self._chain.base), name="backup expiry")
+
+    async def _expire(self, current_base: ObjectName) -> None:
+        try:
+            await self._store.call(lambda: expire(self._reader(), self._settings.window_ms, current_base))
+            self._expiry_problem = ""
+        except BackupError as error:
+            self._expiry_problem = f"old records cannot expire yet, because {error}"
+
+    def _reader(self) -> HistoryReader:
+        """The call blocks."""
+        bucket = self._store.bucket
+        return HistoryReader(bucket, histories_in(bucket.objects()).get(self._history, History(self._history)))
+
+
+def _intact_head(reader: HistoryReader, head: str) -> ClusterState | None:
+    """The entry from which the backup continues, or None if everything has to be copied again. The call blocks."""
+    if not head.startswith(f"{reader.history.name}/"):
+        return None
+    try:
+        state = reader.state_at(reader.listed(head))
+        list(reader.entries_of(state.entry))
+        needed = {f"{reader.history.name}/{extent.name}" for extent in reader.base_of(state.entry).header.extents}
+        for name, _ in reader.bucket.objects() if needed else ():
+            needed.discard(name)
+        if needed:
+            raise DamagedObject(min(needed), MISSING)
+    except DamagedObject as error:
+        log.warning("the backup cannot continue from its last entry, and copies everything again", extra={"reason": str(error)})
+        return None
+    return state

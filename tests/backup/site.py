@@ -1,0 +1,120 @@
+"""A cluster with its backup in the simulator, for tests of one event."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from contextlib import asynccontextmanager
+
+from odradek.backup.batches import read_batches
+from odradek.backup.histories import choose_point, histories_in
+from odradek.backup.packing import Sizes
+from odradek.backup.reader import HistoryReader
+from odradek.backup.service import BackupService
+from odradek.backup.writer import WINDOW_MS_DEFAULT, Settings
+from odradek.client.admin.core.topic_calls import NewTopic
+from odradek.records.batch import decode_records, iterate_batches
+from tests.simulator.machine.virtual_loop import InlineExecutor
+from tests.simulator.machine.world import World
+from tests.simulator.standby.region import Region
+from tests.simulator.standby.workload import create_all
+from tests.support.memory_bucket import MemoryBucket
+
+URL = "s3://backups/east"
+SMALL = Sizes(object_max=4_000, reusable_min=1_000, part=12_000)
+TEST_S_MAX = 900
+
+
+class CountingBucket(MemoryBucket):
+    def __init__(self):
+        super().__init__()
+        self.requests = Counter()
+        self.uploaded_bytes = 0
+
+    def put(self, name, chunks, size):
+        self.requests["put"] += 1
+        assert name not in self.content
+        super().put(name, chunks, size)
+        self.uploaded_bytes += size
+
+    def read(self, name, start, end):
+        self.requests["read"] += 1
+        return super().read(name, start, end)
+
+    def delete(self, names):
+        self.requests["delete"] += 1
+        super().delete(names)
+
+    def objects(self):
+        self.requests["list"] += 1
+        return super().objects()
+
+
+class Site:
+    def __init__(self, size=1, settings=None, *, is_tiered=False):
+        self.world = World(seed=1, lines_max=None)
+        self.east = Region(self.world, "east", size, settings, is_tiered=is_tiered)
+        self.bucket = CountingBucket()
+        self._rng = self.world.rng_for("backup")
+
+    def run(self, scenario):
+        async def limited():
+            async with asyncio.timeout(TEST_S_MAX):
+                await scenario()
+
+        try:
+            self.world.run(limited())
+        except Exception:
+            print("\n".join([line for line in self.world.trace.lines if " disk " not in line][-40:]))
+            raise
+        assert self.world.mistakes == []
+
+    async def start(self, **topics):
+        await self.east.start()
+        await create_all(self.east, topics or {"orders": NewTopic(1)})
+
+    @property
+    def now_ms(self):
+        return self.world.around.clock.now_ms()
+
+    @asynccontextmanager
+    async def backing_up(self, *, interval_ms=1_000, window_ms=WINDOW_MS_DEFAULT, sizes=SMALL):
+        settings = Settings(
+            url=URL, bucket=self.bucket, threads=InlineExecutor(), interval_ms=interval_ms, window_ms=window_ms, sizes=sizes
+        )
+        async with self.east.admin() as admin:
+            service = BackupService(settings, admin.requester, self._rng)
+            running = asyncio.create_task(service.run())
+            try:
+                yield service
+            finally:
+                running.cancel()
+                await asyncio.wait([running])
+                if not running.cancelled():
+                    running.result()
+
+    async def next_point(self):
+        """Wait for a point that is newer than this call, and return its time."""
+        called_ms = self.now_ms
+        status = await self.east.until("back up", lambda status: any((backup.point_ms or 0) > called_ms for backup in status.backups))
+        return status.backups[0].point_ms
+
+    def state_at(self, at_ms=None):
+        histories = histories_in(self.bucket.objects())
+        point = choose_point(histories, at_ms)
+        reader = HistoryReader(self.bucket, histories[point.history])
+        return reader, reader.state_at(point)
+
+    def restored(self, at_ms=None, topic="orders", partition=0):
+        """The offset, key and value of each record of a partition at a point."""
+        reader, state = self.state_at(at_ms)
+        (topic_id,) = [topic_id for topic_id, found in state.topics.items() if found.name == topic]
+        start = state.topics[topic_id].partitions[partition].start
+        records = []
+        for _, batches in read_batches(reader, state, {(topic_id, partition): 0}, InlineExecutor(), lambda _: None):
+            for position, _ in iterate_batches(batches):
+                records += [record for record in decode_records(batches, position) if record.offset >= start]
+        return [(record.offset, record.key.decode(), None if record.value is None else record.value.decode()) for record in records]
+
+    def values(self, at_ms=None, topic="orders"):
+        return [value for _, _, value in self.restored(at_ms, topic)]
