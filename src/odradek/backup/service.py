@@ -21,6 +21,7 @@ from odradek.base.errors import RequestRefused
 from odradek.client.connection.requester import Requester
 from odradek.protocol import standby
 from odradek.protocol.standby import BACKUP_TAKEOVER_MS
+from odradek.storage.tiered.store import StoreError
 
 log = logging.getLogger("odradek.backup")
 
@@ -28,6 +29,7 @@ CLAIM_INTERVAL_S: Final = 2.0
 RELEASE_TIMEOUT_S: Final = 2.0
 # A problem is logged once it has lasted this long.
 PROBLEM_CHECK_S: Final = 5.0
+POINT_CHECK_S: Final = 0.02
 
 
 @final
@@ -38,6 +40,7 @@ class BackupService:
         self._rng = rng
         self._writer: Writer | None = None
         self._problem = ""
+        self._folder_problem = ""
         # Why this service does not write although nothing is wrong, or an empty string.
         self.waits_because = ""
 
@@ -50,6 +53,20 @@ class BackupService:
     def point_ms(self) -> int | None:
         """The time of the last point that this service has written since it got the lease."""
         return None if self._writer is None else self._writer.lease.point_ms
+
+    @property
+    def is_writing(self) -> bool:
+        return self._writer is not None
+
+    async def reach_point(self) -> None:
+        """Store a point of now, and wait for it, unless this service has no reason to write. `run` must be running."""
+        called_s = asyncio.get_running_loop().time()
+        if self._writer is not None:
+            self._writer.is_point_due.set()
+        while not self.waits_because:
+            if self._writer is not None and (started_s := self._writer.point_started_s) is not None and started_s >= called_s:
+                return
+            await asyncio.sleep(POINT_CHECK_S)
 
     async def run(self) -> None:
         """Run until cancelled. Raises BackupError if this cluster or this user cannot write the backup."""
@@ -77,6 +94,8 @@ class BackupService:
         if known is not None and known.is_running and known.silence_ms < BACKUP_TAKEOVER_MS:
             self._wait("another service writes this backup")
             return
+        if not await self._prepare_store(status.cluster_id, has_points=known is not None and known.point_ms is not None):
+            return
         source = Source(self._requester, status.cluster_id, self._settings.url)
         name = f"{self._rng.getrandbits(4 * WRITER_DIGITS):0{WRITER_DIGITS}x}"
         await source.command(standby.CLAIM_BACKUP, {"writer": name, "url": self._settings.url, "interval_ms": self._settings.interval_ms})
@@ -93,6 +112,20 @@ class BackupService:
                 async with asyncio.timeout(RELEASE_TIMEOUT_S):
                     if writer is not None:
                         await writer.lease.renew(is_released=True)
+
+    async def _prepare_store(self, cluster_id: str, *, has_points: bool) -> bool:
+        """A service that cannot use its folder leaves the lease to another machine's."""
+        if self._settings.prepare is None:
+            return True
+        try:
+            await asyncio.get_running_loop().run_in_executor(self._settings.threads, self._settings.prepare, cluster_id, has_points)
+        except StoreError as error:
+            if str(error) != self._folder_problem:
+                log.error("the backup cannot use its bucket, and keeps retrying", extra={"reason": str(error)})
+            self._problem = self._folder_problem = str(error)
+            return False
+        self._folder_problem = ""
+        return True
 
     async def _write(self, source: Source, name: str, *, is_fork: bool) -> None:
         try:
@@ -115,7 +148,7 @@ class BackupService:
         while True:
             await asyncio.sleep(PROBLEM_CHECK_S)
             problem = self.problem
-            if problem and had_problem and not is_logged:
+            if problem and had_problem and not is_logged and problem != self._folder_problem:
                 log.warning("the backup has a problem, and keeps retrying", extra={"url": self._settings.url, "reason": problem})
             elif is_logged and not problem:
                 log.info("the backup has recovered", extra={"url": self._settings.url})

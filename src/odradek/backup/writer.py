@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Callable
 from concurrent.futures import Executor
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -43,7 +44,10 @@ RETRY_S: Final = Backoff(0.1, 4.0)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:
-    """`threads` run the blocking calls of `bucket`, which is at `url`."""
+    """`threads` run the blocking calls of `bucket`, which is at `url`.
+
+    `prepare` blocks too. It gets the cluster id, and whether the cluster has stored points at `url`, before the service claims the lease.
+    """
 
     url: str
     bucket: Bucket
@@ -51,6 +55,7 @@ class Settings:
     interval_ms: int = INTERVAL_MS_DEFAULT
     window_ms: int = WINDOW_MS_DEFAULT
     sizes: Sizes = field(default_factory=Sizes)
+    prepare: Callable[[str, bool], None] | None = None
 
 
 @final
@@ -72,6 +77,10 @@ class Writer:
         # The entry up to which a base is being built, and the task that returns its extents.
         self._building: tuple[int, asyncio.Task[list[Extent]]] | None = None
         self._expiring: asyncio.Task[None] | None = None
+        # Setting it ends the wait for the next point.
+        self.is_point_due = asyncio.Event()
+        # When the round of the last point started, on the event loop's clock.
+        self.point_started_s: float | None = None
         # `_start` sets these.
         self._history = ""
         self._chain: Chain
@@ -96,9 +105,13 @@ class Writer:
         while True:
             await self._finish_base()
             started_s = loop.time()
+            self.is_point_due.clear()
             if await self._reach_point():
                 failures_count = 0
-                await asyncio.sleep(started_s + self._settings.interval_ms / 1000 - loop.time())
+                self.point_started_s = started_s
+                with suppress(TimeoutError):
+                    async with asyncio.timeout_at(started_s + self._settings.interval_ms / 1000):
+                        await self.is_point_due.wait()
             else:
                 await asyncio.sleep(RETRY_S.delay(failures_count))
                 failures_count += 1

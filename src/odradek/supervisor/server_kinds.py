@@ -100,5 +100,18 @@ REST: Final = ServerKind(
     restarted_text="the REST proxy is served",
     libraries=("starlette", "uvicorn", "httptools", "msgspec", "fastavro", "jsonschema"),
 )
+# It has no port, so it is not among the `KINDS`.
+BACKUP: Final = ServerKind(
+    name="backup",
+    title="backup service",
+    listener="",
+    command="backup run",
+    port_default=0,
+    options_module="odradek.cli.backup.run",
+    runner="odradek.cli.backup.run:run_service",
+    ready_text="Odradek backs up to",
+    restarted_text="the backup is written",
+    libraries=(),
+)
 # The SQL server and the console use the servers that precede them. The REST proxy uses only the registry.
 KINDS: Final = (REGISTRY, CONNECT, SQL, CONSOLE, REST)

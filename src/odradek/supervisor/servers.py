@@ -13,7 +13,7 @@ import subprocess
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Final, Protocol, final
+from typing import Final, NamedTuple, Protocol, final
 
 from odradek.base.child_process import ChildProcess, describe_exit
 from odradek.base.own_program import own_program
@@ -142,13 +142,22 @@ class ServerBeside:
             self.report_pipe = None
 
 
+class BackupProcess(NamedTuple):
+    """The backup service. Nothing waits for its start, and it stops last, so that its last point has what the servers wrote."""
+
+    process: ServerBeside
+    ready_line: str
+
+
 @final
 class Companions:
     """All servers that run alongside the nodes (`cluster_run.Companion`)."""
 
-    def __init__(self, servers: Sequence[ServerBeside], folder: StartupJob | None = None) -> None:
+    def __init__(self, servers: Sequence[ServerBeside], folder: StartupJob | None = None, backup: BackupProcess | None = None) -> None:
         self._folder = folder
         self._servers = servers
+        self._backup = backup
+        self._processes = [*servers] if backup is None else [*servers, backup.process]
         self._bootstrap = ""
         # Set from the start until every server is ready.
         self._announcement: Announcement | None = None
@@ -157,20 +166,20 @@ class Companions:
     def start(self, bootstrap: str, announcement: Announcement) -> None:
         self._bootstrap = bootstrap
         self._announcement = announcement
-        for server in self._servers:
+        for server in self._processes:
             server.start_or_retry(bootstrap, time.monotonic_ns() // 1_000_000)
         self._announce()
 
     @property
     def descriptors(self) -> list[int]:
-        return [server.report_pipe for server in self._servers if server.report_pipe is not None]
+        return [server.report_pipe for server in self._processes if server.report_pipe is not None]
 
     @property
     def deadline_ms(self) -> int | None:
-        return min((one.restart_at_ms for one in self._servers if one.restart_at_ms is not None), default=None)
+        return min((one.restart_at_ms for one in self._processes if one.restart_at_ms is not None), default=None)
 
     def look_after(self, now_ms: int) -> bool:
-        for server in self._servers:
+        for server in self._processes:
             server.look_after(now_ms)
         self._announce()
         return not (self._folder and self._folder.has_failed)
@@ -190,6 +199,8 @@ class Companions:
         if any(server.report is None for server in self._servers):
             return
         self._announcement = None
+        if self._backup is not None:
+            print_line(self._backup.ready_line)
         if self._folder is not None:
             self._folder.start(self._bootstrap)
 
@@ -200,3 +211,6 @@ class Companions:
             one.ask_to_stop()
         for one in self._servers:
             one.stop()
+        if self._backup is not None:
+            self._backup.process.ask_to_stop()
+            self._backup.process.stop()

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import Iterator, Sequence
+import os
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -16,6 +17,8 @@ from odradek.storage.files.filesystem import RealFileSystem
 from odradek.storage.tiered.store import StoreError
 
 URL_HELP = "a folder, or s3://, gs:// or az://BUCKET/PREFIX"
+# Unlike AWS_ENDPOINT_URL, ODRADEK_BACKUP_OPTION_ENDPOINT does not also apply to tiered storage and connectors.
+OPTION_VARIABLE_PREFIX = "ODRADEK_BACKUP_OPTION_"
 
 
 def add_bucket_arguments(parser: argparse.ArgumentParser) -> None:
@@ -39,8 +42,17 @@ def backup_url(text: str) -> str:
     return f"{scheme}://{rest.rstrip('/')}"
 
 
-def store_address(url: str, store_options: Sequence[str]) -> StoreAddress:
-    options = {}
+def folder_of(url: str) -> Path | None:
+    """None for an object store."""
+    address = StoreAddress(url, {})
+    return Path(address.path) if address.scheme == "file" else None
+
+
+def store_address(url: str, store_options: Sequence[str], environment: Mapping[str, str] = os.environ) -> StoreAddress:
+    """The command line takes precedence over the environment, whose options do not apply to a folder."""
+    variables = environment.items() if folder_of(url) is None else ()
+    prefix = OPTION_VARIABLE_PREFIX
+    options = {name.removeprefix(prefix).lower(): value for name, value in variables if name.startswith(prefix) and value}
     for text in store_options:
         name, separator, value = text.partition("=")
         if not separator:

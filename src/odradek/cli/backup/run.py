@@ -1,32 +1,50 @@
-"""`odradek backup run`: backs a cluster up to a bucket until it is stopped."""
+"""`odradek backup run`: backs a cluster up to a bucket until it is stopped, and then stores a last point.
+
+On its own, it exits if the cluster or the store rejects its first request, because that is usually a typo. Under `odradek up`, it logs
+the error and keeps retrying.
+"""
 
 from __future__ import annotations
 
 import argparse
 import asyncio
+import logging
 import random
 import signal
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
 from typing import Final
 
+from odradek.backup.folder import BackupFolder
+from odradek.backup.metrics import families
 from odradek.backup.service import BackupService
 from odradek.backup.writer import INTERVAL_MS_DEFAULT, WINDOW_MS_DEFAULT, Settings
 from odradek.base.periodic_collection import periodic_collection
-from odradek.cli.backup.bucket_options import add_bucket_arguments, backup_failures, bucket_of
+from odradek.base.prometheus import at_hand
+from odradek.broker.metrics.endpoint import MetricsEndpoint
+from odradek.cli.backup.bucket_options import add_bucket_arguments, backup_failures, bucket_of, folder_of
 from odradek.cli.common.chosen_cluster import add_bootstrap_arguments, connector_of
 from odradek.cli.common.durations import span_type
-from odradek.cli.node.run import add_log_arguments, start_logging
+from odradek.cli.node.run import add_log_arguments, metrics_address, start_logging
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.client.connection.broker_connection import VERSION, ClientIdentity
 from odradek.client.connection.core.address import parse_addresses
 from odradek.client.connection.node_pool import NodePool
 from odradek.client.connection.requester import Requester
+from odradek.storage.tiered.store import StoreError, StoreRefused
 from odradek.supervisor.ready_output import print_line
+
+log = logging.getLogger("odradek.backup")
 
 CLIENT_ID: Final = "odradek-backup"
 # For the uploads of the points and of a base, and for expiry.
 THREADS: Final = 10
 INTERVAL_MS_MIN: Final = 100
+CONNECT_TIMEOUT_S: Final = 10.0
+LAST_POINT_TIMEOUT_S: Final = 3.0
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -35,32 +53,93 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--window", type=span, default=WINDOW_MS_DEFAULT, metavar="TIME", help="keep every point this long; default: 7d")
     parser.add_argument("--interval", type=span, default=INTERVAL_MS_DEFAULT, metavar="TIME", help="between two points; default: 8s")
     add_bootstrap_arguments(parser)
+    parser.add_argument("--metrics-port", type=metrics_address, metavar="[HOST:]PORT", help="serve /metrics, /livez and /readyz")
     add_log_arguments(parser, level_default="WARN")
 
 
 def run(options: argparse.Namespace) -> int:
+    start_logging(options)
+    return run_service(options, None)
+
+
+def run_service(options: argparse.Namespace, report: Callable[[str], None] | None) -> int:
+    """`report` is set under `odradek up`, and replaces the ready line."""
     if not INTERVAL_MS_MIN <= options.interval <= options.window:
         raise CommandFailed(f"--interval must be between {INTERVAL_MS_MIN}ms and --window", code=ExitCode.WRONG_USAGE)
     bucket = bucket_of(options)
-    start_logging(options)
     threads = ThreadPoolExecutor(THREADS, "backup")
     settings = Settings(url=options.url, bucket=bucket, threads=threads, interval_ms=options.interval, window_ms=options.window)
+    if (directory := folder_of(options.url)) is not None:
+        _reject_file(directory)
+        folder = BackupFolder(bucket, directory)
+        settings = replace(settings, bucket=folder, prepare=folder.prepare)
     try:
         with backup_failures():
-            asyncio.run(_back_up(options, settings))
+            asyncio.run(_back_up(options, settings, report))
     finally:
         threads.shutdown(wait=False, cancel_futures=True)
     return ExitCode.DONE
 
 
-async def _back_up(options: argparse.Namespace, settings: Settings) -> None:
+def _reject_file(directory: Path) -> None:
+    if directory.is_file():
+        raise CommandFailed(f"{directory} is a file, and a backup needs a folder", code=ExitCode.WRONG_USAGE)
+
+
+async def _back_up(options: argparse.Namespace, settings: Settings, report: Callable[[str], None] | None) -> None:
     identity = ClientIdentity(CLIENT_ID, VERSION)
     async with NodePool(parse_addresses(options.bootstrap), identity, connector=connector_of(options)) as pool:
-        running = asyncio.create_task(BackupService(settings, Requester(pool), random.SystemRandom()).run())
-        for number in (signal.SIGINT, signal.SIGTERM):
-            asyncio.get_running_loop().add_signal_handler(number, running.cancel)
-        print_line(f"Odradek backs up to {settings.url}   stop: Ctrl-C")
-        with periodic_collection():
-            await asyncio.wait([running])
-        if not running.cancelled():
-            running.result()
+        if report is None:
+            await pool.to_any(CONNECT_TIMEOUT_S)
+        await _check_store(settings, may_exit=report is None)
+        service = BackupService(settings, Requester(pool), random.SystemRandom())
+        endpoint = None if options.metrics_port is None else MetricsEndpoint(options.metrics_port)
+        if endpoint is not None:
+            probes = {"/livez": lambda: None, "/readyz": lambda: service.problem or None}
+            await endpoint.open(asyncio.get_running_loop(), [at_hand(lambda: families(service))], probes)
+        served = "" if endpoint is None else f"   metrics: {endpoint.url}"
+        try:
+            if report is None:
+                await _run_until_stopped(service, lambda: print_line(f"Odradek backs up to {settings.url}{served}   stop: Ctrl-C"))
+            else:
+                await _run_until_stopped(service, lambda: report(settings.url))
+        finally:
+            if endpoint is not None:
+                endpoint.close()
+
+
+async def _check_store(settings: Settings, *, may_exit: bool) -> None:
+    """Report a wrong bucket or credential now, also on a machine that will wait for the lease. The service checks a folder."""
+    if folder_of(settings.url) is not None:
+        return
+    try:
+        await asyncio.get_running_loop().run_in_executor(settings.threads, lambda: next(settings.bucket.objects(), None))
+    except StoreError as error:
+        if may_exit and isinstance(error, StoreRefused):
+            raise
+        log.error("the backup cannot use its bucket, and keeps retrying", extra={"reason": str(error)})
+
+
+async def _run_until_stopped(service: BackupService, on_ready: Callable[[], None]) -> None:
+    is_stopped = asyncio.Event()
+    for number in (signal.SIGINT, signal.SIGTERM):
+        asyncio.get_running_loop().add_signal_handler(number, is_stopped.set)
+    running = asyncio.create_task(service.run())
+    stopping = asyncio.create_task(_store_last_point(service, is_stopped))
+    on_ready()
+    with periodic_collection():
+        await asyncio.wait([running, stopping], return_when=asyncio.FIRST_COMPLETED)
+    stopping.cancel()
+    running.cancel()
+    with suppress(asyncio.CancelledError):
+        await running
+
+
+async def _store_last_point(service: BackupService, is_stopped: asyncio.Event) -> None:
+    await is_stopped.wait()
+    try:
+        async with asyncio.timeout(LAST_POINT_TIMEOUT_S):
+            await service.reach_point()
+    except TimeoutError:
+        reason = service.problem or f"it took more than {LAST_POINT_TIMEOUT_S:g} s"
+        log.warning("the backup stops without a last point; its next start copies the remaining records", extra={"reason": reason})

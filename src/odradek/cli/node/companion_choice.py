@@ -40,7 +40,7 @@ def add_companion_arguments(parser: argparse.ArgumentParser) -> None:
     access.add_argument("--users", type=Path, metavar="FILE", help="a users file governs the registry, Connect and SQL")
     parser.add_argument("--allowed-host", action="append", default=[], metavar="NAME", help="a DNS name of the servers; repeatable")
     parser.add_argument(
-        "--allow-origin", action="append", default=[], metavar="URL", help="a web page that may call SQL and the REST proxy; repeatable"
+        "--allow-origin", action="append", default=[], metavar="URL", help="a web page that may call SQL and REST; repeatable"
     )
 
 

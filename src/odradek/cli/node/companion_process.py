@@ -26,7 +26,7 @@ from odradek.cli.common.chosen_cluster import choose_cluster, failure_of
 from odradek.cli.node.run import start_logging
 from odradek.cli.problems import CommandFailed, ExitCode, described
 from odradek.supervisor.orphans import stop_as_orphan
-from odradek.supervisor.server_kinds import KINDS
+from odradek.supervisor.server_kinds import BACKUP, KINDS
 from odradek.supervisor.servers import STOP_S
 
 # A server starts anyway after this time, and reports errors when it needs the missing one.
@@ -39,7 +39,7 @@ def main() -> int:
     name, descriptor, data_directory, *words = sys.argv[1:]
     report_pipe = int(descriptor)
     os.set_inheritable(report_pipe, False)
-    (kind,) = (one for one in KINDS if one.name == name)
+    (kind,) = (kind for kind in (*KINDS, BACKUP) if kind.name == name)
     module, _, function = kind.runner.partition(":")
     with without_collector(is_for_good=True):
         serve = getattr(import_module(module), function)

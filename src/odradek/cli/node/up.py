@@ -16,6 +16,7 @@ from typing import Final
 from odradek.broker.formatting import format_if_empty
 from odradek.broker.ready_report import ReadyReport
 from odradek.cli.common.assignments import add_variable_arguments, parse_assignments
+from odradek.cli.common.durations import span_type
 from odradek.cli.node.advertise import (
     advertise_notice,
     advertised_address,
@@ -65,6 +66,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--join", type=cluster_addresses, metavar="HOST:PORT,...", help="join the cluster of these machines")
     parser.add_argument("--standby-of", metavar="CONTEXT", help="run as a read-only standby of this cluster")
     parser.add_argument("--accept-data-loss", action="store_true", help="rejoin although unreplicated partitions are lost")
+    parser.add_argument("--backup-to", metavar="URL", help="back up continuously to this folder or bucket")
+    parser.add_argument("--backup-window", type=span_type(unit=None), metavar="TIME", help="keep every point this long; default: 7d")
     parser.add_argument("--data", type=Path, metavar="DIR", help="data directory; default: ~/.local/share/odradek")
     parser.add_argument("--host", help=f"address to listen on, or 0.0.0.0; default: {HOST_DEFAULT}")
     parser.add_argument("--port", type=port_number, help=f"default: {PORT_DEFAULT}; 0 picks a free port")
@@ -80,7 +83,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         action="append",
         default=[],
         metavar="HOST",
-        help="with --secure: a further name for the certificate, such as a load balancer's; can be repeated",
+        help="with --secure: a further host name; repeatable",
     )
     parser.add_argument("--secret", type=Path, metavar="FILE", help="the cluster.secret of the cluster to join or follow")
     parser.add_argument("--apply", type=Path, metavar="DIR", help="apply this folder, and run the servers that it needs")
@@ -106,6 +109,10 @@ def run(options: argparse.Namespace) -> int:
 
         prepare_folder(options)
     directories = _data_directories(options, file, assignments)
+    if options.backup_to is not None or options.backup_window is not None:
+        from odradek.cli.node.up_backup import check_backup
+
+        check_backup(options, [*directories, *_configured_directories({**file.properties, **assignments})])
     wait_for_orphans(directories)
     check_companions(options)
     if options.standby_of is not None:
@@ -164,7 +171,7 @@ def run(options: argparse.Namespace) -> int:
     has_peers = known is not None or bool(membership.listed_controllers)
     is_first_node = has_peers and NODE_ID.name not in {**file.properties, **assignments}
     member_tasks = partial(start_member_tasks, membership.directory, settings, seeks_vote=bool(membership.properties) or is_first_node)
-    if chosen_ports(options) or options.apply:
+    if chosen_ports(options) or options.apply or options.backup_to:
         from odradek.cli.node.up_companions import run_with_companions
 
         _warn(notice)
@@ -182,6 +189,11 @@ def _data_directories(options: argparse.Namespace, file: PropertiesFile, assignm
         host=options.host, port=options.port, data=options.data, file=file.properties, assignments=assignments, is_alone=False
     )
     return [directory_of(planned)]
+
+
+def _configured_directories(properties: Mapping[str, str]) -> list[Path]:
+    paths = ",".join(properties.get(name, "") for name in ("log.dirs", "log.dir", "metadata.log.dir"))
+    return [Path(path.strip()) for path in paths.split(",") if path.strip()]
 
 
 def _say_ready(

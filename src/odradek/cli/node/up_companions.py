@@ -42,12 +42,17 @@ def companions_of(options: argparse.Namespace, settings: Settings, logins: Secur
     """
     plans = plan_servers(options, settings, logins, data)
     servers = [ServerBeside(plan, str(data)) for plan in plans]
+    backup = None
+    if options.backup_to is not None:
+        from odradek.cli.node.up_backup import backup_process
+
+        backup = backup_process(options, settings, data)
     if options.apply is not None:
         urls = {plan.kind.name: plan.url for plan in plans if plan.kind in (REGISTRY, CONNECT, SQL)}
         # The administrator, and not the node, then owns the connectors and queries.
         login = own_client_settings(settings) if logins is None else read_properties_file(logins.properties).properties
-        return Companions(servers, FolderRun(options, urls, dict(login)))
-    return Companions(servers) if servers else None
+        return Companions(servers, FolderRun(options, urls, dict(login)), backup)
+    return Companions(servers, backup=backup) if servers or backup else None
 
 
 def bootstrap_of(settings: Settings, client_addresses: Sequence[str]) -> str:
