@@ -16,7 +16,7 @@ LAST_POINT: Final = Metric(
 
 
 def families(service: BackupService) -> Iterator[Family]:
-    yield Family(WRITING, [((), int(service.is_writing))])
-    yield Family(FAILING, [((), int(bool(service.problem)))])
+    yield WRITING, [((), int(service.is_writing))]
+    yield FAILING, [((), int(bool(service.problem)))]
     if service.point_ms is not None:
-        yield Family(LAST_POINT, [((), service.point_ms / 1000)])
+        yield LAST_POINT, [((), service.point_ms / 1000)]
