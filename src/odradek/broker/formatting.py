@@ -32,6 +32,7 @@ from odradek.raft.control_records import QuorumHistory
 from odradek.raft.snapshot_files import BOOTSTRAP_SNAPSHOT, encode_snapshot, write_snapshot
 from odradek.raft.voters import VoterSet
 from odradek.storage.directories.meta_properties import META_PROPERTIES, MetaProperties, read_meta_properties, write_meta_properties
+from odradek.storage.directories.restore_marker import require_finished_restores
 from odradek.storage.files.disk_space import BALLAST_NAME
 from odradek.storage.files.filesystem import FileSystem, RealFileSystem
 
@@ -228,6 +229,7 @@ def _check_empty(filesystem: FileSystem, directory: str) -> None:
         if filesystem.exists(directory):
             raise StartRefused(f"{directory} is not a directory")
         return
+    require_finished_restores(filesystem, [directory])
     names = set(filesystem.list_names(directory)) - HARMLESS_NAMES
     if names:
         raise StartRefused(

@@ -29,16 +29,20 @@ _STOPS_CONNECTORS: Final = "odradek.fork.stops.connectors"
 
 def forked_image(image: MetadataImage, kept_ids: Collection[int], cluster_id: str, quorum_epoch: int, now_ms: int) -> MetadataImage:
     """The first image of the cluster `cluster_id`, which consists of the nodes `kept_ids`."""
-    marks = [
-        ConfigRecord(resource_type=ResourceType.BROKER, resource_name=str(_NO_BROKER), name=name, value=value)
-        for name, value in ((_CLUSTER_ID, cluster_id), (_STOPS_CONNECTORS, "true"))
-    ]
+    marks = fork_marks(cluster_id)
     image = rebuilt_image(image, kept_ids, quorum_epoch, now_ms)
     image = with_records(image, [*_without_absent_replicas(image, kept_ids), *_without_links(image), *_without_standbys(image), *marks])
     partitions = (partition for topic in image.topics.by_id.values() for partition in topic.partitions.values())
     needed_ids = {*kept_ids, *(node_id for partition in partitions for node_id in partition.replicas)}
     brokers = {node_id: replace(broker, listeners={}) for node_id, broker in image.cluster.brokers.items() if node_id in needed_ids}
     return replace(image, cluster=ClusterImage(brokers, {}))
+
+
+def fork_marks(cluster_id: str) -> list[ConfigRecord]:
+    return [
+        ConfigRecord(resource_type=ResourceType.BROKER, resource_name=str(_NO_BROKER), name=name, value=value)
+        for name, value in ((_CLUSTER_ID, cluster_id), (_STOPS_CONNECTORS, "true"))
+    ]
 
 
 def forked_cluster_id(image: MetadataImage) -> str | None:

@@ -42,7 +42,7 @@ from odradek.standby.snapshot import Snapshot, TopicSnapshot, copied_topics
 # One commit creates about this many partitions. A topic is never split.
 NEW_PARTITIONS_MAX: Final = 2_000
 NAMED_TOPICS_MAX: Final = 5
-_REMOTE_PREFIXES: Final = ("remote.", "local.retention.")
+REMOTE_PREFIXES: Final = ("remote.", "local.retention.")
 _COORDINATOR_FEATURES: Final = ("transaction.version", "group.version", "share.version", "streams.version")
 
 
@@ -163,7 +163,7 @@ def _wanted_configs(snapshot: Snapshot, resource: ConfigResource, own: OwnCluste
 
 
 def _without_tiering(configs: Mapping[str, str]) -> dict[str, str]:
-    return {name: value for name, value in configs.items() if not name.startswith(_REMOTE_PREFIXES)}
+    return {name: value for name, value in configs.items() if not name.startswith(REMOTE_PREFIXES)}
 
 
 def _configs(image: MetadataImage, snapshot: Snapshot, own: OwnCluster) -> Iterator[ConfigRecord]:
@@ -180,7 +180,7 @@ def _configs(image: MetadataImage, snapshot: Snapshot, own: OwnCluster) -> Itera
         wanted = _wanted_configs(snapshot, resource, own)
         if resource.type == ResourceType.TOPIC and has_remote_storage(present) and not has_remote_storage(wanted):
             # Disabling it would delete the records that only this cluster's store has.
-            wanted = {**_without_tiering(wanted), **{name: value for name, value in present.items() if name.startswith(_REMOTE_PREFIXES)}}
+            wanted = {**_without_tiering(wanted), **{name: value for name, value in present.items() if name.startswith(REMOTE_PREFIXES)}}
         yield from _config_changes(resource, present, wanted)
 
 

@@ -91,8 +91,8 @@ def image_of(snapshot_id: SnapshotId, snapshot: Snapshot) -> MetadataImage:
     return replay.delta.apply(snapshot_id.end_offset - 1, snapshot_id.epoch, snapshot.last_contained_log_timestamp_ms)
 
 
-def install_image(filesystem: FileSystem, log_directory: str, image: MetadataImage, voters: VoterSet) -> str:
-    """Write `image`, which is past the log's end, as a snapshot, and return its path.
+def install_image(filesystem: FileSystem, log_directory: str, image: MetadataImage, voters: VoterSet | None) -> str:
+    """Write `image`, which is past the log's end, as a snapshot, and return its path. A static quorum has no `voters`.
 
     One rename commits the change: at its next start, the node discards a log that ends before its newest snapshot.
     """

@@ -28,6 +28,7 @@ from odradek.config.settings import Settings
 from odradek.raft.metadata_log import metadata_log_directory
 from odradek.raft.quorum_state_file import QUORUM_STATE
 from odradek.storage.directories.meta_properties import META_PROPERTIES
+from odradek.storage.directories.restore_marker import require_finished_restores
 from odradek.storage.files.filesystem import RealFileSystem
 
 CLUSTER_PROPERTIES: Final = "cluster.properties"
@@ -97,6 +98,7 @@ def refuse_other_data(folder: Path, node_count: int) -> None:
     Raises:
         CommandFailed: the folder holds other data.
     """
+    require_finished_restores(RealFileSystem(), [str(folder)])
     found = described_cluster(folder)
     beside = f"start a cluster of {node_count} in another directory with --data"
     if found is not None:

@@ -1,4 +1,7 @@
-"""The file that `odradek storage restore` leaves in a log directory. It is empty during the copy, and then has the restore's generation."""
+"""The file that `odradek storage restore` leaves in a log directory. It is empty during the copy, and then has the restore's generation.
+
+`odradek backup restore` stores its token in the file instead, and removes the file when the directory is complete.
+"""
 
 from __future__ import annotations
 
@@ -10,6 +13,7 @@ from odradek.base.restored_history import GENERATION_MAX
 from odradek.storage.files.filesystem import FileSystem
 
 RESTORE_MARKER: Final = "odradek-restore"
+_TOKEN_PREFIX: Final = b"backup "
 
 
 def mark_restoring(filesystem: FileSystem, directory: str) -> None:
@@ -18,6 +22,22 @@ def mark_restoring(filesystem: FileSystem, directory: str) -> None:
 
 def mark_restored(filesystem: FileSystem, directory: str, generation: int) -> None:
     filesystem.replace(f"{directory}/{RESTORE_MARKER}", b"%d\n" % generation, sync=True)
+
+
+def mark_downloading(filesystem: FileSystem, directory: str, token: str) -> None:
+    filesystem.replace(f"{directory}/{RESTORE_MARKER}", _TOKEN_PREFIX + f"{token}\n".encode(), sync=True)
+
+
+def unmark(filesystem: FileSystem, directory: str) -> None:
+    filesystem.unlink(f"{directory}/{RESTORE_MARKER}")
+    filesystem.fsync_directory(directory)
+
+
+def unfinished_token(filesystem: FileSystem, directory: str) -> str | None:
+    """The token of the `odradek backup restore` that has not finished in this directory, if there is one."""
+    path = f"{directory}/{RESTORE_MARKER}"
+    text = filesystem.read_bytes(path).strip() if filesystem.is_directory(directory) and filesystem.exists(path) else b""
+    return text.removeprefix(_TOKEN_PREFIX).decode(errors="replace") if text.startswith(_TOKEN_PREFIX) else None
 
 
 def restored_generation(filesystem: FileSystem, directory: str) -> int:
@@ -29,6 +49,8 @@ def restored_generation(filesystem: FileSystem, directory: str) -> int:
         text = filesystem.read_bytes(path).strip()
     except OSError as error:
         raise StartRefused(f"cannot read {path}: {error.strerror}") from error
+    if text.startswith(_TOKEN_PREFIX):
+        raise StartRefused(f"the restore of {directory} did not finish; run `odradek backup restore` again, which continues it")
     if not text.isdigit() or int(text) > GENERATION_MAX:
         raise StartRefused(f"the restore of {directory} did not finish; run `odradek storage restore` again")
     return int(text)
