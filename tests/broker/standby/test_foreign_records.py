@@ -6,6 +6,7 @@ import pytest
 
 from odradek.broker import standby_switch
 from odradek.broker.standby import partition_copy
+from odradek.broker.standby.saved_records import list_saved
 from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.protocol import standby
 from tests.broker.standby.pair import ORDERS, Pair, numbered, promote, restart, switch, values_in, write
@@ -170,5 +171,33 @@ def test_idle_log_whose_last_batch_is_not_on_disk_reaches_a_point(monkeypatch):
         await switch(pair.west, pair.east)
 
         assert await values_in(pair.east) == ["a"]
+
+    pair.run(scenario)
+
+
+def test_own_batch_in_which_the_primarys_epoch_ends_is_saved_once_with_its_offsets(monkeypatch):
+    pair = Pair()
+
+    async def scenario():
+        await pair.start()
+        await write(pair.east, "a")
+        await pair.west.catch_up()
+        with monkeypatch.context() as patch:
+            patch.setattr(standby_switch, "has_standby_state", lambda _: False)
+            await restart(pair.west, {"odradek.standby.of": ""})
+            async with pair.west.producer({"enable.idempotence": False, "linger.ms": 100}) as producer:
+                await asyncio.gather(*(producer.send(ORDERS.topic, value) for value in numbered("foreign", 3)))
+            await pair.west.stop()
+        for values in (["b", "c"], ["d"]):
+            await restart(pair.east, {})
+            await write(pair.east, *values)
+
+        await pair.west.start()
+        await pair.west.catch_up()
+
+        assert await values_in(pair.west) == ["a", "b", "c", "d"]
+        assert await pair.west.saved_values() == {ORDERS: set(numbered("foreign", 3))}
+        saved = list_saved(pair.west.nodes[0].disk.mount(), ["/data"])
+        assert [(file.first_offset, file.end_offset) for file in saved] == [(1, 4)]
 
     pair.run(scenario)

@@ -195,6 +195,10 @@ class PartitionCopy:
         """Save and remove the records from `end_offset` on."""
         self._last_batch = None
         held, position = self.partition.log, self.position
+        batch = first_local_batch(held, end_offset)
+        if batch is not None and batch.base_offset < end_offset and not self._is_in_point(batch.base_offset):
+            # The primary's epoch can end inside a batch that this cluster wrote. That batch is saved and removed whole.
+            end_offset = batch.base_offset
         if not self.is_compared and self._is_compacted_after_point(end_offset):
             self.condition = FOREIGN
             return
