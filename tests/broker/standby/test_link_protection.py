@@ -1,6 +1,8 @@
 """The password with which a standby authenticates at its primary is not in its stored files."""
 
 import asyncio
+import os
+import stat
 
 import pytest
 
@@ -15,6 +17,7 @@ from odradek.config.settings import Settings
 from odradek.controller.fork import forked_image
 from odradek.metadata.standby_state import LINK, PREDECESSOR_LINK, standby_values
 from odradek.protocol import standby
+from odradek.storage.files.filesystem import TEMPORARY_SUFFIX, RealFileSystem
 from tests.broker.standby.pair import Pair, promote, restart, values_in, write
 from tests.broker.standby.test_security import AUTHORIZER, LINK_PROPERTIES, USERS_PORT, following, link_settings, secured
 from tests.simulator.machine.disk import SimulatedDisk
@@ -144,3 +147,15 @@ def test_encrypted_password_opens_only_with_the_other_settings_of_its_link():
     assert (opened(stored, node, keys), protected(stored, node, keys)) == (link, stored)
     with pytest.raises(SettingError, match="cannot be decrypted"):
         opened(stored._replace(settings={**stored.settings, "security.protocol": "SASL_PLAINTEXT"}), node, keys)
+
+
+def test_only_its_owner_can_read_the_key_file(tmp_path):
+    (tmp_path / f"{FILE_NAME}{TEMPORARY_SUFFIX}").write_text("left by a crash")
+    keys = LinkKeys(RealFileSystem(), str(tmp_path))
+    umask = os.umask(0)
+    try:
+        key = keys.latest()
+    finally:
+        os.umask(umask)
+
+    assert [(path.read_text(), stat.S_IMODE(path.stat().st_mode)) for path in tmp_path.iterdir()] == [(f"{key}\n", 0o600)]

@@ -235,6 +235,9 @@ class SimulatedFileSystem:
         if self.volume.on_replaced is not None:
             self.volume.on_replaced(path, data)
 
+    def replace_private(self, path: str, data: bytes) -> None:
+        self.replace(path, data, sync=True)
+
     def rename(self, source: str, target: str) -> None:
         self.begin(Operation.RENAME, source)
         stored = self._find(source)

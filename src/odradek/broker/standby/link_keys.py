@@ -50,7 +50,7 @@ class LinkKeys:
             return
         content = "".join(f"{line}\n" for line in [*keys, key][-KEYS_MAX:])
         try:
-            self._filesystem.replace(self._path, content.encode(), sync=True)
+            self._filesystem.replace_private(self._path, content.encode())
         except OSError as error:
             raise SettingError(f"{self._path} could not be written: {error}") from error
 

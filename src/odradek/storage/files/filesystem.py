@@ -124,6 +124,10 @@ class FileSystem(Protocol):
         """Replace a file atomically. With `sync`, this also holds after a power loss."""
         ...
 
+    def replace_private(self, path: str, data: bytes) -> None:
+        """Replace a file atomically and durably. Only its owner can ever read it, whatever the umask."""
+        ...
+
     def rename(self, source: str, target: str) -> None:
         """Atomic; replaces a file at `target`."""
         ...
@@ -407,6 +411,13 @@ class RealFileSystem:
         os.replace(temporary, path)
         if sync:
             self.fsync_directory(os.path.dirname(path))
+
+    def replace_private(self, path: str, data: bytes) -> None:
+        # `replace` writes to this file, which keeps its mode.
+        temporary = path + TEMPORARY_SUFFIX
+        self.unlink(temporary)
+        self._briefly(lambda: os.close(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)))
+        self.replace(path, data, sync=True)
 
     def rename(self, source: str, target: str) -> None:
         os.replace(source, target)

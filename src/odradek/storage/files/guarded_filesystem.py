@@ -126,5 +126,8 @@ class GuardedFileSystem:
     def replace(self, path: str, data: bytes, *, sync: bool) -> None:
         self._call(path, partial(self.unguarded.replace, path, data, sync=sync))
 
+    def replace_private(self, path: str, data: bytes) -> None:
+        self._call(path, partial(self.unguarded.replace_private, path, data))
+
     def rename(self, source: str, target: str) -> None:
         self._call(source, partial(self.unguarded.rename, source, target))

@@ -145,6 +145,9 @@ class MemoryFileSystem:
         file = self._files[path] = MemoryFile(self._now_ms)
         file.append(data)
 
+    def replace_private(self, path: str, data: bytes) -> None:
+        self.replace(path, data, sync=True)
+
     def rename(self, source: str, target: str) -> None:
         if source in self._directories:
             self._rename_directory(source, target)
