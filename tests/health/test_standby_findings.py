@@ -3,10 +3,17 @@
 import asyncio
 from unittest.mock import patch
 
+import pytest
+
 from odradek.broker.replicas.partition import Partition
 from odradek.cli.doctor.cluster_checks import standby_findings
+from odradek.cli.status.screen import Selection, screen_lines
 from odradek.controller.fork import forked_image
+from odradek.health.standby import standby_problems
+from odradek.health.verdict import Line, Verdict
 from odradek.protocol import standby
+from odradek.protocol.standby import StandbyStatus
+from odradek.standby.link_warnings import EXPOSURES
 from odradek.standby.status import standby_status
 from tests.broker.standby.pair import Pair, write
 
@@ -115,3 +122,14 @@ def test_fork_reports_no_standby_of_its_original():
         assert standbys_of_fork() == {}
 
     pair.run(scenario)
+
+
+@pytest.mark.parametrize("warning", EXPOSURES)
+def test_screen_shows_the_whole_remedy_for_an_exposed_password(warning):
+    status = StandbyStatus(cluster_id="west", role="standby", point_ms=0, point_age_ms=0, warnings=(warning,))
+    line = Line("standby")
+    line.problems += standby_problems(status, 0)
+
+    rows = screen_lines(Verdict([line]), Selection(), width=80, height=24)
+
+    assert f"A password is exposed. {warning} next:" in " ".join(" ".join(rows).split())

@@ -16,6 +16,7 @@ from odradek.base.units import age_text, duration_text
 from odradek.health.verdict import Level, Line, Problem
 from odradek.protocol.standby import HALTED, INCOMPLETE, POINT_AGE_MS_MAX, STALE, StandbyStatus
 from odradek.security.acl import AclOperation
+from odradek.standby.link_warnings import EXPOSURES
 
 if TYPE_CHECKING:
     from odradek.health.readings import Readings
@@ -66,8 +67,11 @@ def standby_problems(status: StandbyStatus, now_ms: int) -> list[Problem]:
     problems = list(_of_primary(status, now_ms) if status.accepts_writes else _of_read_only(status))
     if status.problem and not any(status.problem in problem.detail for problem in problems):
         problems.append(Problem(Level.WARNING, "The standby link has a problem", status.problem, _STATUS))
-    title = "A failover has left something to resolve" if status.accepts_writes else "This cluster differs from its primary"
-    return problems + [Problem(Level.WARNING, title, warning, _STATUS) for warning in status.warnings]
+    usual_title = "A failover has left something to resolve" if status.accepts_writes else "This cluster differs from its primary"
+    for warning in status.warnings:
+        title = "A password is exposed" if warning in EXPOSURES else usual_title
+        problems.append(Problem(Level.WARNING, title, warning, _STATUS))
+    return problems
 
 
 def _of_read_only(status: StandbyStatus) -> Iterator[Problem]:

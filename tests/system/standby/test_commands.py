@@ -10,6 +10,7 @@ from contextlib import ExitStack
 import pytest
 from confluent_kafka import Producer
 
+from odradek.broker.standby import link_protection
 from odradek.cli.standby import promote
 from odradek.cli.topic import other_copies
 from odradek.client import Consumer, TopicPartition
@@ -18,6 +19,7 @@ from odradek.client.services.cluster_role import is_lossless_between
 from odradek.client.services.state_topics import READING
 from odradek.mirror.metrics import problems
 from odradek.protocol.standby import StandbyStatus
+from odradek.standby.link_warnings import CLEAR_CREDENTIALS
 from odradek.testing import Kafka
 from tests.mirror.identical import Link
 from tests.mirror.mirrored import SMALL, mirroring
@@ -321,3 +323,15 @@ def test_mirror_of_a_standby_copies_only_while_that_cluster_is_the_primary(clust
     with Kafka(SETTINGS) as outside:
         asyncio.run(run(outside))
         eventually(lambda: [record.value for record in outside.topic("orders").records()], [b"first"])
+
+
+def test_rejoin_warns_before_it_stores_a_password_in_clear_text(clusters, monkeypatch):
+    east, _ = clusters
+    output_of("context", "add", "keyed", "-b", east.bootstrap, "--set", "ssl.key.password=secret")
+    assert "clear text" not in run_line("odradek standby rejoin keyed --context west --dry-run").err
+
+    monkeypatch.setattr(link_protection, "find_spec", lambda _: None)
+    assert "clear text" not in run_line("odradek standby rejoin east --context west --dry-run").err
+    assert "Install odradek[security]" in run_line("odradek standby rejoin keyed --context west --dry-run").err
+    ran = run_line("odradek standby rejoin keyed --context west --yes")
+    assert (ran.code, f"warning: {CLEAR_CREDENTIALS}" in ran.err) == (0, True), ran

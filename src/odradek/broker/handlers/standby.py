@@ -16,6 +16,7 @@ from odradek.base.errors import RequestRefused, SettingError
 from odradek.broker.handlers import standby_secrets
 from odradek.broker.node import Node
 from odradek.broker.requests.context import RequestContext
+from odradek.broker.standby.link_protection import can_encrypt
 from odradek.config.broker.security_settings import AUTHORIZER_CLASS_NAME
 from odradek.config.broker.standby_link import ENCRYPTED, KEY_ID, SHARED_SECRET, StandbyLink
 from odradek.controller.fork import stops_copied_connectors
@@ -80,6 +81,8 @@ def _status(node: Node, context: RequestContext) -> Json:
     status = standby_status(node.image, node.cluster_id, node.clock.now_ms())
     if stops_copied_connectors(node.image):
         status = replace(status, is_fork=True)
+    if not can_encrypt():
+        status = replace(status, lacks_encryption=True)
     if node.standby is not None and node.standby.has_unheard_standby:
         status = replace(status, has_unheard_standby=True)
     if node.access is not None and not node.access.can(context, AclOperation.DESCRIBE_CONFIGS, ResourceKind.CLUSTER):

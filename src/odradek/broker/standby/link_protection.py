@@ -8,7 +8,8 @@ Suppose `west` follows `east` with the context of east's `admin`. There are thre
   that setting in the security folder, and all nodes have the same.
 - A cluster without that setting generates a key (`link_keys.py`). It warns that its data directories have that key.
 
-Without the `cryptography` package, a node stores the link as it is, and warns of that (`standby/link_warnings.py`).
+Without the `cryptography` package, a node stores the link as it is, as 0.6.0 did. `odradek standby rejoin` warns of that first, and
+the status warns for as long as it lasts (`standby/link_warnings.py`).
 """
 
 from __future__ import annotations
@@ -43,6 +44,10 @@ _KEY_PURPOSE: Final = b"odradek standby link"
 _HOSTNAME_CHECK: Final = "ssl.endpoint.identification.algorithm"
 
 
+def can_encrypt() -> bool:
+    return find_spec("cryptography") is not None
+
+
 def protected(link: StandbyLink, node: Settings, keys: LinkKeys) -> StandbyLink:
     """The form in which a node with these static settings stores a link. The result is the same each time.
 
@@ -57,7 +62,7 @@ def protected(link: StandbyLink, node: Settings, keys: LinkKeys) -> StandbyLink:
         kept = {name: text for name, text in link.settings.items() if name == _HOSTNAME_CHECK}
         return StandbyLink(link.servers, {**kept, "security.protocol": "SASL_SSL", "sasl.mechanism": "PLAIN", SHARED_SECRET: "true"})
     secrets = {name: text for name, text in link.settings.items() if name in SECRET_SETTINGS}
-    if not secrets or find_spec("cryptography") is None:
+    if not secrets or not can_encrypt():
         return link
     public = {name: text for name, text in link.settings.items() if name not in secrets}
     key = node[DELEGATION_TOKEN_SECRET_KEY]
@@ -94,7 +99,7 @@ def opened(link: StandbyLink, node: Settings, keys: LinkKeys) -> StandbyLink:
     candidates = [node[DELEGATION_TOKEN_SECRET_KEY], *(secret.token_secret for secret in _accepted_secrets(node))]
     if key_id is not None:
         candidates = [keys.find(key_id)]
-    if find_spec("cryptography") is None:
+    if not can_encrypt():
         raise SettingError("the stored credentials for the other cluster cannot be decrypted until you install odradek[security]")
     from cryptography.exceptions import InvalidTag
 

@@ -24,6 +24,7 @@ from odradek.metadata.standby_state import StandbyState, is_restored_standby, st
 from odradek.protocol import standby
 from odradek.protocol.standby import Json
 from odradek.standby import siblings
+from odradek.standby.link_warnings import EXPOSURES
 from odradek.standby.log_comparison import Gap, encode_gaps
 from odradek.standby.progress import Reports
 from odradek.standby.status import lasting_warnings
@@ -111,7 +112,11 @@ class TermContext:
     def log_new_warnings(self) -> None:
         warnings = lasting_warnings(self._parts.image, self._parts.cluster_id, self._parts.clock.now_ms())
         for warning in warnings:
-            if warning not in self._logged_warnings:
+            if warning in self._logged_warnings:
+                continue
+            if warning in EXPOSURES:
+                log.warning("the stored password for the other cluster is exposed", extra={"reason": warning})
+            else:
                 log.warning("a failover has left something for an operator to resolve", extra={"reason": warning})
         self._logged_warnings = warnings
 
