@@ -40,7 +40,7 @@ class Chain:
 
     def rebase(self, sequence: int, time_ms: int) -> ObjectName:
         """Let the next entries use a base that has the records up to entry `sequence`, and return its name."""
-        self.base = ObjectName(self._history, sequence, self._writer, BASE, time_ms, self.sequence)
+        self.base = ObjectName(self._history, sequence, self._writer, BASE, time_ms)
         self._runs = [run._replace(first=max(run.first, sequence + 1)) for run in self._runs if run.last > sequence]
         self._truncations = [truncation for truncation in self._truncations if truncation.sequence > sequence]
         # The entry with the catalog may expire with the previous base.
@@ -54,7 +54,9 @@ class Chain:
     def append(
         self, taken: Taken, positions: Mapping[PartitionKey, Position], extents: Sequence[Extent], *, is_point: bool
     ) -> tuple[ObjectName, Entry]:
-        name = ObjectName(self._history, self.sequence, self._writer, POINT if is_point else PART, taken.time_ms)
+        name = ObjectName(self._history, self.sequence, self._writer, PART, taken.time_ms)
+        if is_point:
+            name = name._replace(kind=POINT, base_sequence=self.base.sequence)
         self.sequence += 1
         if self._runs and self._runs[-1].writer == self._writer:
             self._runs[-1] = self._runs[-1]._replace(last=name.sequence)

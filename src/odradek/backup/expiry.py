@@ -1,7 +1,7 @@
 """Deletes the objects of one history that only the points before the window need.
 
 With a window of a week and a base each day, the oldest point to keep is seven days old, and its base up to eight. Everything up to that
-base is deleted, except for the data objects that a remaining base reuses. If a header cannot be read, nothing is deleted.
+base is deleted, except for the data objects that a remaining base reuses. If a remaining base cannot be read, nothing is deleted.
 """
 
 from __future__ import annotations
@@ -9,9 +9,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from odradek.backup.format import Base, Entry
+from odradek.backup.errors import DamagedObject
+from odradek.backup.format import Base
 from odradek.backup.names import BASE, ObjectName, parse_name
-from odradek.backup.reader import HistoryReader
+from odradek.backup.reader import MISSING, HistoryReader
 from odradek.broker.tiering.stores.directory_bucket import UNFINISHED_SUFFIX
 
 BASES_PER_WINDOW: Final = 7
@@ -35,19 +36,21 @@ def expire(reader: HistoryReader, window_ms: int, current_base: ObjectName) -> i
         DamagedObject: it is not known what a point of the window needs.
     """
     history = reader.history
-    # A writer's later points never use an earlier base.
-    first_points = {point.writer: point for point in reversed(points_in_window(history.points, window_ms))}
-    if not first_points:
+    kept_points = points_in_window(history.points, window_ms)
+    if not kept_points:
         return 0
-    needed = [current_base, *filter(None, (parse_name(reader.open(point, Entry).header.base) for point in first_points.values()))]
-    last_sequence = min(base.sequence for base in needed)
+    needed = {current_base.sequence, *(point.base_sequence for point in kept_points)}
+    last_sequence = min(needed)
     kept_bases = [base for base in history.bases if base.sequence >= last_sequence]
     if len(kept_bases) == len(history.bases) and all(sequence > last_sequence for sequence, _ in history.entries):
         return 0
+    if unlisted := needed - {base.sequence for base in kept_bases}:
+        raise DamagedObject(f"{history.name}/{min(unlisted):012}-*.{BASE}", MISSING)
     reused = {extent.name for base in kept_bases for extent in reader.open(base, Base).header.extents}
-    # Without its base, a point is no longer offered for a restore.
+    # Without its base, a point is no longer offered for a restore. One request would delete the bases in any order.
     expired_bases = [str(base) for base in sorted(history.bases) if base.sequence < last_sequence]
-    reader.bucket.delete(expired_bases)
+    for base in expired_bases:
+        reader.bucket.delete([base])
     deleted_count, expired = len(expired_bases), []
     for text, _ in reader.bucket.objects():
         name = parse_name(text.removesuffix(UNFINISHED_SUFFIX))

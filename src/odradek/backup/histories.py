@@ -32,9 +32,13 @@ class History:
 
     @property
     def points(self) -> list[ObjectName]:
-        """The points in the order of their writing, without those whose base has expired."""
-        first_sequence = min((base.first_sequence for base in self.bases), default=0)
-        return sorted(name for name in self.entries.values() if name.kind == POINT and name.sequence >= first_sequence)
+        """The points in the order of their writing, without those whose base has expired.
+
+        A base has expired if it precedes the oldest one in use. A later one that is missing is damage, which a restore has to report.
+        """
+        points = sorted(name for name in self.entries.values() if name.kind == POINT)
+        oldest = min({base.sequence for base in self.bases} & {point.base_sequence for point in points}, default=0)
+        return [point for point in points if point.base_sequence >= oldest]
 
 
 def histories_in(objects: Iterable[StoredObject]) -> dict[str, History]:

@@ -1,7 +1,7 @@
 """The names of a backup's objects. One listing shows all points and their times, without reading an object.
 
->>> str(ObjectName("east/0", 41, "9f2c41d07a3e", POINT, 1_800_000_000_000))
-'east/0/000000000041-9f2c41d07a3e-1800000000000.point'
+>>> str(ObjectName("east/0", 41, "9f2c41d07a3e", POINT, 1_800_000_000_000, 39))
+'east/0/000000000041-9f2c41d07a3e-1800000000000-39.point'
 """
 
 from __future__ import annotations
@@ -28,12 +28,12 @@ class ObjectName(NamedTuple):
     writer: str
     kind: str
     number: int
-    # In a base, the first entry whose point uses it.
-    first_sequence: int = 0
+    # In a point, the sequence of its base.
+    base_sequence: int = 0
 
     def __str__(self) -> str:
-        first = f"-{self.first_sequence}" if self.kind == BASE else ""
-        return f"{self.history}/{self.sequence:012}-{self.writer}-{self.number}{first}.{self.kind}"
+        base = f"-{self.base_sequence}" if self.kind == POINT else ""
+        return f"{self.history}/{self.sequence:012}-{self.writer}-{self.number}{base}.{self.kind}"
 
     @property
     def time_ms(self) -> int:
@@ -46,8 +46,8 @@ def parse_name(text: str) -> ObjectName | None:
     match = _NAME.fullmatch(text)
     if match is None:
         return None
-    history, sequence, writer, number, first_sequence, kind = match.groups()
-    name = ObjectName(history, int(sequence), writer, kind, int(number), int(first_sequence or 0))
+    history, sequence, writer, number, base_sequence, kind = match.groups()
+    name = ObjectName(history, int(sequence), writer, kind, int(number), int(base_sequence or 0))
     return name if str(name) == text else None
 
 
