@@ -30,6 +30,7 @@ FIRST_SEED = 1_000_000
 # One node has a fault of nearly every kind in six seconds already; a cluster has them one after the other for as long as it lasts.
 SECONDS = 6
 STANDBY_SECONDS = 4
+BACKUP_SECONDS = 8
 CLUSTER_SECONDS = 12
 DURABILITY_SECONDS = 20
 
@@ -96,6 +97,7 @@ SHARES: Mapping[str, tuple[int, Callable[[int], str | None]]] = {
     "application": (1, _of_simulator("application", SECONDS)),
     "elasticity": (1, _of_simulator("elasticity", SECONDS)),
     "standby": (1, _of_simulator("standby", STANDBY_SECONDS)),
+    "backup": (1, _of_simulator("backup", BACKUP_SECONDS)),
 }
 
 # Those of one cluster run one after the other, as one simulation that has the first one's name.
