@@ -254,6 +254,20 @@ groups:
         annotations:
           summary: The standby has no consistent point, so it cannot take over safely.
           description: Its first copy or its rejoin has not finished. odradek standby status shows the lag and any problem.
+      - alert: OdradekBackupPointOld
+        expr: odradek_backup_point_age_seconds > odradek_backup_interval_seconds + 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last point of the backup to {{ $labels.url }} is {{ $value | humanizeDuration }} old."
+          description: A restore now would lose everything since. odradek status names the cause and the next command.
+      - alert: OdradekBackupWithoutPoint
+        expr: odradek_backup_has_point == 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The backup to {{ $labels.url }} has no point, so nothing can be restored."
+          description: Its first copy has not finished. odradek status shows any problem, and odradek backup list the size so far.
       - alert: OdradekMirrorDiffers
         # These counters have no sample until their first increase.
         expr: >-

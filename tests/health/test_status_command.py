@@ -106,6 +106,7 @@ def test_healthy_platform_has_one_line_for_each_part(serve):
         [
             "nodes       ok       1 of 1 broker up, 0 partitions",
             "standby     -        none",
+            "backup      -        none",
             "services    ok       connect, sql ready",
             "connectors  ok       1 running",
             "sources     ok       1 running, at most 2.0 s behind",

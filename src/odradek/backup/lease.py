@@ -34,6 +34,7 @@ class Lease:
         self._numbers = count(1)
         self._renewed_s = 0.0
         self.head = ""
+        self.other_histories_count = 0
         self.point_ms: int | None = None
         # The cluster may remove the tombstones below these offsets. None leaves the offsets that it has.
         self.ends: Mapping[str, list[int]] | None = None
@@ -44,6 +45,7 @@ class Lease:
         renewal = {"writer": self._writer, "number": next(self._numbers), "problem": self._problem(), "is_released": is_released}
         if self.ends is not None:
             renewal |= {"head": self.head, "point_ms": self.point_ms, "ends": self.ends}
+            renewal["other_histories_count"] = self.other_histories_count
         try:
             await self._source.command(standby.RENEW_BACKUP, renewal)
         except RequestRefused as error:

@@ -252,7 +252,9 @@ class Writer:
     def _reader(self) -> HistoryReader:
         """The call blocks."""
         bucket = self._store.bucket
-        return HistoryReader(bucket, histories_in(bucket.objects()).get(self._history, History(self._history)))
+        histories = histories_in(bucket.objects())
+        self.lease.other_histories_count = len(histories.keys() - {self._history})
+        return HistoryReader(bucket, histories.get(self._history, History(self._history)))
 
 
 def _intact_head(reader: HistoryReader, head: str) -> ClusterState | None:

@@ -48,16 +48,18 @@ def renew(image: MetadataImage, command: Json, now_ms: int) -> list[MetadataReco
     lease = lease._replace(renewed_ms=now_ms, writer=writer, number=int(command["number"]), problem=command["problem"][:TEXT_LENGTH_MAX])
     if "ends" not in command:
         return [lease.record()]
+    lease = lease._replace(other_histories_count=int(command.get("other_histories_count", 0)))
     point_ms = lease.point_ms if command["point_ms"] is None else int(command["point_ms"])
     ends = {Uuid(bytes.fromhex(topic)): [int(end) for end in offsets] for topic, offsets in command["ends"].items()}
     return [lease._replace(head=_text(command["head"]), point_ms=point_ms).record(), *lease_offset_records(image, key, ends)]
 
 
 def forget(image: MetadataImage, command: Json, now_ms: int) -> list[MetadataRecord]:
+    """With `is_forced`, a running service loses the lease, and claims a new one that has no last entry."""
     lease = backup_leases(image).get(lease_key(_text(command["url"])))
     if lease is None:
         return []
-    if lease.writer and abs(now_ms - lease.renewed_ms) < BACKUP_TAKEOVER_MS:
+    if lease.writer and abs(now_ms - lease.renewed_ms) < BACKUP_TAKEOVER_MS and not command.get("is_forced"):
         raise RequestRefused(ErrorCode.POLICY_VIOLATION, "A service still writes this backup. Stop it first.")
     return _removal_records(image, lease_key(lease.url))
 

@@ -16,6 +16,7 @@ from typing import Final, final
 
 from odradek.client import AclOperation, AdminClient, BrokerError, ClientError
 from odradek.client.admin.admin_client import wall_clock_ms
+from odradek.health.backup import check_backup
 from odradek.health.connectors import check_connectors
 from odradek.health.groups import check_groups
 from odradek.health.history import History
@@ -34,6 +35,7 @@ Check = Callable[[Readings, Line], Awaitable[None]]
 CHECKS: Final[Mapping[str, Check]] = {
     "nodes": check_nodes,
     "standby": check_standby,
+    "backup": check_backup,
     "services": check_services,
     "connectors": check_connectors,
     "sources": check_sources,

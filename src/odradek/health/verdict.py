@@ -55,7 +55,7 @@ class Problem:
     def words(self, context: str | None, bootstrap: str | None) -> list[str]:
         """The command for the cluster that has this context or address. Without either, it applies to the current one."""
         words = list(self.command)
-        if words[0] == "context":
+        if words[0] == "context" or words[:2] == ["backup", "list"]:
             return words
         if context is not None:
             words += ["--context", context]

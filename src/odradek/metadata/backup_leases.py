@@ -30,6 +30,7 @@ class BackupLease(NamedTuple):
     point_ms: int | None = None
     problem: str = ""
     is_expired: bool = False
+    other_histories_count: int = 0
 
     def record(self) -> ConfigRecord:
         return value_record(lease_key(self.url), json.dumps(self._asdict(), separators=(",", ":")))

@@ -112,6 +112,8 @@ class BackupStatus:
     is_running: bool
     silence_ms: int
     problem: str
+    # The other histories in the bucket, which this service never expires.
+    other_histories_count: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

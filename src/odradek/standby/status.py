@@ -116,6 +116,7 @@ def backup_statuses(image: MetadataImage, now_ms: int) -> tuple[BackupStatus, ..
             is_running=bool(lease.writer),
             silence_ms=abs(now_ms - lease.renewed_ms),
             problem=lease.problem,
+            other_histories_count=lease.other_histories_count,
         )
         for key, lease in sorted(backup_leases(image).items())
     )

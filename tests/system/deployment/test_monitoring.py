@@ -12,7 +12,7 @@ from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from odradek.broker.metrics import disks
-from odradek.broker.metrics.standby import HAS_POINT, POINT_AGE
+from odradek.broker.metrics.standby import BACKUP_HAS_POINT, BACKUP_INTERVAL, BACKUP_POINT_AGE, HAS_POINT, POINT_AGE
 from odradek.broker.share.metrics import DISCARDED
 from odradek.cli.main import main
 from odradek.client.services.health import BROKERS, READY, STALLED
@@ -55,6 +55,8 @@ BY_SAMPLES = {
     "CertificateExpiring": {"odradek_certificate_expiry_timestamp_seconds": (22 * 86_400, 20 * 86_400)},
     "StandbyPointOld": {POINT_AGE.name: (1, 90)},
     "StandbyWithoutPoint": {HAS_POINT.name: (1, 0)},
+    "BackupPointOld": {BACKUP_POINT_AGE.name: (650, 700), BACKUP_INTERVAL.name: (600, 600)},
+    "BackupWithoutPoint": {BACKUP_HAS_POINT.name: (1, 0)},
     "MirrorDiffers": {REWOUND.name: ("_", 5)},
     "MirrorLagging": {LAG_SECONDS.name: (2, 400)},
 }

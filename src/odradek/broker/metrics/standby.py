@@ -1,13 +1,14 @@
-"""The metrics of a cluster's role. A cluster that has never had a standby, or been one, exports none."""
+"""The metrics of a cluster's role and backups. A cluster that has never had a standby, or been one, exports none of the role's."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from odradek.base.prometheus import Family, Metric, escaped
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.standby_state import STANDBY
+from odradek.protocol.standby import BackupStatus
 from odradek.standby.status import standby_status
 
 ROLE: Final = Metric("odradek_cluster_role", ("role",), "1 for the cluster's role: primary, standby, promoting or stopped.")
@@ -19,10 +20,14 @@ LEASE_AGE: Final = Metric("odradek_standby_lease_age_seconds", ("standby",), "On
 OTHER_PRIMARY: Final = Metric(
     "odradek_standby_two_primaries", (), "1 if this primary's predecessor, successor or sibling also accepts writes."
 )
+BACKUP_HAS_POINT: Final = Metric("odradek_backup_has_point", ("url",), "1 once a continuous backup has a point that can be restored.")
+BACKUP_POINT_AGE: Final = Metric("odradek_backup_point_age_seconds", ("url",), "The age of the last point. A restore loses this much.")
+BACKUP_INTERVAL: Final = Metric("odradek_backup_interval_seconds", ("url",), "The configured time between two points of a backup.")
 
 
 def standby_families(image: MetadataImage, now_ms: int) -> Iterator[Family]:
     status = standby_status(image, "", now_ms)
+    yield from _backup_families(status.backups or ())
     if status.accepts_writes and not status.renewals_ms and status.promoted_ms is None and not status.other_primary_id:
         return
     yield ROLE, [((status.role,), 1)]
@@ -34,3 +39,13 @@ def standby_families(image: MetadataImage, now_ms: int) -> Iterator[Family]:
         yield POINT_AGE, [] if status.point_age_ms is None else [((), status.point_age_ms / 1_000)]
         yield LAG, [((), status.lag_records)]
         yield HALTED, [((), int(status.is_halted))]
+
+
+def _backup_families(backups: Sequence[BackupStatus]) -> Iterator[Family]:
+    if not backups:
+        return
+    by_labels = {(escaped(backup.url),): backup for backup in backups}
+    ages_ms = {labels: backup.point_age_ms for labels, backup in by_labels.items()}
+    yield BACKUP_HAS_POINT, [(labels, int(age_ms is not None)) for labels, age_ms in ages_ms.items()]
+    yield BACKUP_POINT_AGE, [(labels, age_ms / 1_000) for labels, age_ms in ages_ms.items() if age_ms is not None]
+    yield BACKUP_INTERVAL, [(labels, backup.interval_ms / 1_000) for labels, backup in by_labels.items()]

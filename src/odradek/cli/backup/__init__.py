@@ -20,5 +20,20 @@ COMMAND: Final = Entry(
                 "odradek backup restore /mnt/backups --at '2 hours ago' --data test --rehearse",
             ),
         ),
+        "list": Entry(
+            "show the times that a bucket can restore",
+            "odradek.cli.backup.list",
+            examples=("odradek backup list s3://backups/shop", "odradek backup list /mnt/backups -o json"),
+        ),
+        "verify": Entry(
+            "check every object of a backup",
+            "odradek.cli.backup.verify",
+            examples=("odradek backup verify s3://backups/shop", "odradek backup verify /mnt/backups -o json"),
+        ),
+        "forget": Entry(
+            "stop reporting a backup, or start a new copy",
+            "odradek.cli.backup.forget",
+            examples=("odradek backup forget s3://backups/old", "odradek backup forget /mnt/backups --force --yes"),
+        ),
     },
 )

@@ -18,8 +18,9 @@ from odradek.client.admin.standby import optional_status
 from odradek.client.connection.core.cluster import NO_LEADER, Cluster
 from odradek.client.errors import ClientError, Refused
 from odradek.config.resource_type import ResourceType
+from odradek.health.backup import backup_problem, backup_summary
 from odradek.health.standby import has_standby_role, standby_problems, standby_summary
-from odradek.health.verdict import Level
+from odradek.health.verdict import Level, Problem
 from odradek.protocol.node_problems import SILENT_QUORUM
 from odradek.protocol.standby import StandbyStatus
 from odradek.security.escalation import RISK, escalated_principals, remedy
@@ -82,14 +83,19 @@ async def check_cluster(admin: AdminClient, listing: ClusterListing) -> AsyncIte
 
 
 def standby_findings(status: StandbyStatus, now_ms: int) -> list[Finding]:
-    """What `odradek status` says about the standby, on either cluster."""
-    findings = []
-    for problem in standby_problems(status, now_ms):
-        what = f"{problem.title[0].lower()}{problem.title[1:]}" + (f". {problem.detail}" if problem.detail else "")
-        findings.append(Finding(what, f"run `odradek {' '.join(problem.command)}`", is_warning=problem.level is not Level.FAILING))
+    """What `odradek status` says about the standby, on either cluster, and about the backups."""
+    findings = [_finding_of(problem) for problem in standby_problems(status, now_ms)]
     if not findings and has_standby_role(status):
         findings.append(Finding(standby_summary(status, now_ms)))
+    for backup in status.backups or ():
+        problem = backup_problem(backup)
+        findings.append(Finding(f"backup: {backup_summary(backup)}") if problem is None else _finding_of(problem))
     return findings
+
+
+def _finding_of(problem: Problem) -> Finding:
+    what = f"{problem.title[0].lower()}{problem.title[1:]}" + (f". {problem.detail}" if problem.detail else "")
+    return Finding(what, f"run `odradek {' '.join(problem.command)}`", is_warning=problem.level is not Level.FAILING)
 
 
 async def check_degraded_cluster(admin: AdminClient) -> AsyncIterator[Finding]:

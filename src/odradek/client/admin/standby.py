@@ -85,12 +85,14 @@ class Standby:
         """
         await self._send({"op": standby.REMOVE, "cluster_id": cluster_id}, is_dry_run=is_dry_run)
 
-    async def forget_backup(self, url: str, *, is_dry_run: bool = False) -> None:
+    async def forget_backup(self, url: str, *, is_forced: bool = False, is_dry_run: bool = False) -> None:
         """Stop reporting a continuous backup that no longer runs, and end its lease. The bucket is not changed.
+
+        With `is_forced`, its service may still run, and then copies everything again.
 
         >>> await admin.standby.forget_backup("s3://backups/old")
         """
-        await self._send({"op": standby.FORGET_BACKUP, "url": url}, is_dry_run=is_dry_run)
+        await self._send({"op": standby.FORGET_BACKUP, "url": url, "is_forced": is_forced}, is_dry_run=is_dry_run)
 
     async def saved(self, broker_ids: Collection[int]) -> Outcomes[int, list[SavedRecords]]:
         """The divergent records that each broker saved when the cluster rejoined or was promoted.

@@ -86,8 +86,13 @@ class DirectoryBucket:
         for name in sorted(self._filesystem.list_names(path)):
             if name in folders:
                 yield from self._below(f"{folder}{name}/")
-            else:
-                yield StoredObject(folder + name, self._filesystem.size(f"{path}/{name}"))
+                continue
+            try:
+                size = self._filesystem.size(f"{path}/{name}")
+            except FileNotFoundError:
+                # A writer has renamed or deleted it since the folder was read.
+                continue
+            yield StoredObject(folder + name, size)
 
     def _check(self) -> None:
         if not self._filesystem.is_directory(self._directory):

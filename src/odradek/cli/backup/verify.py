@@ -1,0 +1,114 @@
+"""`odradek backup verify`: reads every object that a point needs, and reports the damage and the points that remain intact."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import shlex
+import time
+from collections.abc import Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from typing import Final
+
+from odradek.backup.histories import History, choose_point, histories_in
+from odradek.backup.verification import Findings, Verification
+from odradek.base.name_lists import counted
+from odradek.base.units import bytes_text, time_text
+from odradek.broker.tiering.stores.bucket import Bucket
+from odradek.cli.backup.bucket_options import add_bucket_arguments, backup_failures, bucket_of
+from odradek.cli.common.cluster_command import add_cluster_arguments
+from odradek.cli.output.report import Report
+from odradek.cli.output.status_line import status_line
+from odradek.cli.output.table import JSON
+from odradek.cli.problems import CommandFailed
+
+THREADS: Final = 16
+PROGRESS_INTERVAL_S: Final = 0.2
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_bucket_arguments(parser)
+    parser.add_argument("--history", metavar="NAME", help="only this one of `backup list`; default: all")
+    add_cluster_arguments(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    bucket = bucket_of(options)
+    with backup_failures():
+        histories = _chosen(histories_in(bucket.objects()), options.history)
+        all_findings = _verify(bucket, histories)
+    report = Report()
+    for findings in all_findings:
+        report.lines += [json.dumps(_data(findings))] if options.output == JSON else _lines(findings)
+        if findings.baseless_count:
+            count = counted(findings.baseless_count, "earlier point")
+            report.notes.append(f"{findings.history} has {count} without a base: they are expiring, unless that base was deleted by hand")
+        if not findings.spans:
+            report.failures.append(
+                CommandFailed(f"the points of {findings.history} were deleted during the check", help_line="run it again")
+            )
+        elif findings.damages:
+            report.failures.append(_failure(findings, options))
+    return report.show()
+
+
+def _chosen(histories: Mapping[str, History], name: str | None) -> dict[str, History]:
+    """The histories that have points. Raises BackupError if there is none."""
+    with_points = {key: history for key, history in sorted(histories.items()) if history.points}
+    chosen = {key: history for key, history in with_points.items() if name in (None, key, key.partition("/")[0])}
+    if not chosen:
+        choose_point(histories, None, name)
+    return chosen
+
+
+def _verify(bucket: Bucket, histories: Mapping[str, History]) -> list[Findings]:
+    line, total_bytes = status_line(), sum(history.size_bytes for history in histories.values())
+    checked_bytes, shown_s = 0, time.monotonic()
+
+    def on_progress(size: int) -> None:
+        nonlocal checked_bytes, shown_s
+        checked_bytes = min(checked_bytes + size, total_bytes)
+        if time.monotonic() - shown_s >= PROGRESS_INTERVAL_S:
+            shown_s = time.monotonic()
+            line.show(f"checked {bytes_text(checked_bytes)} of {bytes_text(total_bytes)}")
+
+    threads = ThreadPoolExecutor(THREADS, "verify")
+    try:
+        return [Verification(bucket, threads, time.sleep, on_progress).run(history) for history in histories.values()]
+    finally:
+        line.clear()
+        threads.shutdown(wait=False, cancel_futures=True)
+
+
+def _lines(findings: Findings) -> Iterator[str]:
+    yield f"history {findings.history}: {counted(findings.objects_count, 'object')}, {bytes_text(findings.size_bytes)}"
+    for damage in findings.damages:
+        yield f"  the object {damage.name} {damage.reason}"
+    for span in findings.spans:
+        state = "intact: " if span.is_intact else "damaged:"
+        yield f"  {state} {counted(span.points_count, 'point')} from {time_text(span.first.time_ms)} to {time_text(span.last.time_ms)}"
+
+
+def _data(findings: Findings) -> dict[str, object]:
+    spans = [
+        {"first_point_ms": span.first.time_ms, "last_point_ms": span.last.time_ms, "points": span.points_count, "intact": span.is_intact}
+        for span in findings.spans
+    ]
+    return {
+        "history": findings.history,
+        "objects": findings.objects_count,
+        "size_bytes": findings.size_bytes,
+        "damaged_objects": [damage._asdict() for damage in findings.damages],
+        "spans": spans,
+    }
+
+
+def _failure(findings: Findings, options: argparse.Namespace) -> CommandFailed:
+    what = f"the history {findings.history} has {counted(len(findings.damages), 'missing or damaged object')}"
+    if findings.spans[-1].is_intact:
+        return CommandFailed(what, help_line="the last point is intact, and a running service expires the damaged ones with the window")
+    words = ["odradek", "backup", "forget", options.url, "--force"]
+    if options.is_cluster_given:
+        words += ["-b", options.bootstrap] if options.context is None else ["--context", options.context]
+    why = "the last point is damaged, and new points can need the same objects"
+    return CommandFailed(what, why=why, help_line=f"if its cluster still runs, start a new copy now: {shlex.join(words)}")

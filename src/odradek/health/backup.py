@@ -1,0 +1,62 @@
+"""Whether each continuous backup of a cluster has a recent point. `odradek doctor` uses the same rules.
+
+A backup with a point every 8 s is stale once its last point is more than 68 s old. Its trouble is only a warning, because the cluster
+still serves its clients.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from odradek.base.name_lists import counted
+from odradek.base.units import age_text, duration_text
+from odradek.health.verdict import Level, Line, Problem
+from odradek.protocol.standby import BackupStatus
+
+if TYPE_CHECKING:
+    from odradek.health.readings import Readings
+
+# How late a point, or the renewal of a lease, may be.
+DELAY_MS_MAX: Final = 60_000
+
+
+async def check_backup(readings: Readings, line: Line) -> None:
+    status = await readings.role()
+    if status is None or not status.backups:
+        line.set(Level.ABSENT, "none")
+        return
+    line.summary = "; ".join(map(backup_summary, status.backups))
+    line.problems += filter(None, map(backup_problem, status.backups))
+
+
+def backup_summary(backup: BackupStatus) -> str:
+    parts = ["no point yet" if backup.point_age_ms is None else f"last point {age_text(backup.point_age_ms)} old"]
+    if backup.url:
+        parts[0] += f" in {backup.url}"
+    if not backup.is_running:
+        parts.append("stopped")
+    if backup.other_histories_count:
+        parts.append(f"{counted(backup.other_histories_count, 'other history', 'other histories')} that it does not expire")
+    return ", ".join(parts)
+
+
+def backup_problem(backup: BackupStatus) -> Problem | None:
+    """The URL is empty for a user who may not describe the cluster's settings."""
+    name, url = f"The backup to {backup.url}" if backup.url else "A backup", backup.url or "URL"
+    loss = "It has no point." if backup.point_age_ms is None else f"Its last point is {duration_text(backup.point_age_ms)} old."
+    cause = f"{backup.problem[:1].upper()}{backup.problem[1:]}." if backup.problem else ""
+    if not backup.is_running or backup.silence_ms > DELAY_MS_MAX:
+        title = f"{name} has been silent for {duration_text(backup.silence_ms)}" if backup.is_running else f"{name} has stopped"
+        remedy = "Check the service's log, or start it with `up --backup-to` or this command. If it is retired, run `backup forget`."
+        return Problem(Level.WARNING, title, " ".join(filter(None, (loss, cause, remedy))), ("backup", "run", url))
+    is_stale = backup.point_age_ms is not None and backup.point_age_ms > backup.interval_ms + DELAY_MS_MAX
+    if backup.problem:
+        verb = "verify" if "the object " in backup.problem else "list"
+        return Problem(Level.WARNING, f"{name} is failing", f"{cause} {loss} The service keeps retrying.", ("backup", verb, url))
+    if backup.point_age_ms is None:
+        detail = "Nothing can be restored until the first copy is complete. This command shows its size so far."
+        return Problem(Level.WARNING, f"{name} has no point yet", detail, ("backup", "list", url))
+    if is_stale:
+        detail = f"{loss} The service is copying a backlog, or the store is slower than the producers. This command shows its size so far."
+        return Problem(Level.WARNING, f"{name} is stale", detail, ("backup", "list", url))
+    return None

@@ -1,0 +1,48 @@
+"""Each state of a backup has its own title and next command."""
+
+from dataclasses import replace
+
+import pytest
+
+from odradek.cli.doctor.cluster_checks import standby_findings
+from odradek.cli.main import argument_parser
+from odradek.health.backup import backup_problem, backup_summary
+from odradek.protocol.standby import BackupStatus, StandbyStatus
+
+HEALTHY = BackupStatus(
+    id="1", url="s3://b", interval_ms=8_000, point_ms=1, point_age_ms=3_200, is_running=True, silence_ms=3_000, problem=""
+)
+
+
+@pytest.mark.parametrize(
+    ("changes", "title", "verb"),
+    [
+        ({"is_running": False}, "has stopped", "run"),
+        ({"silence_ms": 90_000, "point_age_ms": 90_000}, "has been silent for 1 min 30 s", "run"),
+        ({"problem": "s3://b rejected the credentials"}, "is failing", "list"),
+        ({"problem": "old records cannot expire yet, because the object a/0/1.base is missing"}, "is failing", "verify"),
+        ({"point_ms": None, "point_age_ms": None}, "has no point yet", "list"),
+        ({"point_age_ms": 69_000}, "is stale", "list"),
+    ],
+)
+def test_trouble_has_a_command_that_parses(changes, title, verb):
+    problem = backup_problem(replace(HEALTHY, **changes))
+
+    assert (problem.title, problem.command) == (f"The backup to s3://b {title}", ("backup", verb, "s3://b"))
+    assert argument_parser("backup").parse_whole(problem.words("east", None)).url == "s3://b"
+
+
+def test_long_interval_is_not_stale():
+    assert backup_problem(replace(HEALTHY, interval_ms=600_000, point_age_ms=650_000)) is None
+
+
+def test_summary_counts_the_histories_that_never_expire():
+    summary = backup_summary(replace(HEALTHY, other_histories_count=2))
+
+    assert summary == "last point 3.2 s old in s3://b, 2 other histories that it does not expire"
+
+
+def test_doctor_reports_a_backup_and_no_standby():
+    (finding,) = standby_findings(StandbyStatus(cluster_id="east", role="primary", backups=(HEALTHY,)), 0)
+
+    assert finding.what == "backup: last point 3.2 s old in s3://b"
