@@ -1,0 +1,124 @@
+"""Finds the point that a topic is restored from, and reads its logs.
+
+The usual reason for a restore is a deletion, so the latest point no longer has the topic. If `orders` was deleted at 10:00:05 and the
+backup continued until 10:30, the default is the point of 10:00:00.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from bisect import bisect_left
+from collections.abc import AsyncIterator, Callable, Sequence
+from concurrent.futures import Executor
+from dataclasses import dataclass
+from typing import Final, final
+
+from odradek.backup.batches import read_batches, retrying
+from odradek.backup.errors import BackupError, DamagedObject
+from odradek.backup.histories import choose_point, histories_in
+from odradek.backup.names import ObjectName, parse_name
+from odradek.backup.reader import ClusterState, HistoryReader
+from odradek.base.identifiers import Uuid
+from odradek.base.units import time_text
+from odradek.broker.tiering.stores.bucket import Bucket
+from odradek.records.batch import BatchHeader, iterate_batches
+from odradek.standby.snapshot import TopicSnapshot
+
+# How far before a topic's creation a predecessor with the same name is searched for. It only leads to a warning.
+PREDECESSOR_CATALOGS_MAX: Final = 20
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class Point:
+    """Reading raises BackupError and StoreError."""
+
+    reader: HistoryReader
+    state: ClusterState
+    threads: Executor
+    sleep: Callable[[float], None]
+
+    def topic(self, name: str) -> tuple[Uuid, TopicSnapshot] | None:
+        return next(((topic_id, topic) for topic_id, topic in self.state.topics.items() if topic.name == name), None)
+
+    async def batches(self, name: str) -> AsyncIterator[tuple[int, bytes, BatchHeader]]:
+        """The partition, bytes and header of each batch of a topic. There are none if the point lacks the topic."""
+        found = self.topic(name)
+        if found is None:
+            return
+        topic_id, topic = found
+        offsets = {(topic_id, index): 0 for index in range(len(topic.partitions))}
+        for (_, index), content in read_batches(self.reader, self.state, offsets, self.threads, self.sleep):
+            for position, header in iterate_batches(content):
+                yield index, content[position : position + header.size], header
+            # The reads block the event loop, which has no other work. This lets it deliver a cancellation.
+            await asyncio.sleep(0)
+
+
+@final
+class Points:
+    """The points in a bucket. Every method raises BackupError and StoreError."""
+
+    def __init__(self, bucket: Bucket, threads: Executor, sleep: Callable[[float], None]) -> None:
+        self._bucket = bucket
+        self._threads = threads
+        self._sleep = sleep
+        self._histories = histories_in(bucket.objects())
+
+    def named(self, text: str) -> Point | None:
+        """None if the point has expired, or belongs to another bucket."""
+        name = parse_name(text)
+        if name is None or name.history not in self._histories or name not in self._histories[name.history].points:
+            return None
+        return self._open(name)
+
+    def choose(self, topic: str, at_ms: int | None, history_name: str | None) -> tuple[Point, list[str]]:
+        """A point that has the topic, and what the user should know about this choice."""
+        latest = choose_point(self._histories, at_ms, history_name)
+        names = [name for name in self._histories[latest.history].points if name <= latest]
+        point = self._last_with(topic, names, len(names))
+        if point is None:
+            others = "; the bucket has other histories, which --history selects" if len(self._histories) > 1 else ""
+            raise BackupError(f'no point of {latest.history} up to {time_text(latest.time_ms)} has a topic "{topic}"{others}')
+        chosen_time = time_text(point.state.name.time_ms)
+        notes = []
+        if point.state.name != latest:
+            if at_ms is not None:
+                raise BackupError(f'topic "{topic}" did not exist at that time; the last earlier point that has it is from {chosen_time}')
+            notes.append(f'the latest point has no topic "{topic}", so this uses the last point that has it, from {chosen_time}')
+        if at_ms is None and (predecessor := self._predecessor(topic, point, names)):
+            earlier_time = time_text(predecessor.state.name.time_ms)
+            notes.append(f'topic "{topic}" was deleted and created again; this is the new one, and --at "{earlier_time}" selects the old')
+        return point, notes
+
+    def _open(self, name: ObjectName) -> Point:
+        reader = HistoryReader(self._bucket, self._histories[name.history])
+        return Point(reader, retrying(reader.state_at, self._sleep)(name), self._threads, self._sleep)
+
+    def _last_with(self, topic: str, names: Sequence[ObjectName], catalogs_max: int) -> Point | None:
+        """All points that share a catalog have the same topics, so only the last of them is read."""
+        end = len(names)
+        for _ in range(catalogs_max):
+            if end == 0:
+                break
+            point = self._open(names[end - 1])
+            if point.topic(topic) is not None:
+                return point
+            end -= 1
+            catalog = point.state.entry.catalog
+            if isinstance(catalog, str):
+                end = bisect_left(names, point.reader.listed(catalog), hi=end)
+        return None
+
+    def _predecessor(self, topic: str, point: Point, names: Sequence[ObjectName]) -> Point | None:
+        """A client can recreate a deleted topic within seconds, and the latest point then has that empty topic."""
+        found = point.topic(topic)
+        assert found is not None
+        topic_id = found[0]
+        end = names.index(point.state.name)
+        try:
+            created = bisect_left(names, True, hi=end, key=lambda name: topic_id in self._open(name).state.topics)
+            return self._last_with(topic, names[:created], PREDECESSOR_CATALOGS_MAX)
+        except DamagedObject:
+            # The chosen point does not need these entries.
+            return None
