@@ -233,7 +233,7 @@ def test_nothing_is_overwritten():
             await restore(site, target="old", on_progress=interrupt)
         async with site.east.admin() as admin, site.east.consumer({"group.id": "busy", "enable.auto.commit": False}) as consumer:
             await admin.commit_offsets("idle", {OLD: 2})
-            consumer.subscribe(["orders"])
+            await consumer.subscribe(["orders"])
             assert await consumer.get_many(1, timeout_s=30)
             plan = await restore(site, target="old")
 

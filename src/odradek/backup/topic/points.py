@@ -11,6 +11,7 @@ from bisect import bisect_left
 from collections.abc import AsyncIterator, Callable, Sequence
 from concurrent.futures import Executor
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from typing import Final, final
 
 from odradek.backup.batches import read_batches, retrying
@@ -80,15 +81,15 @@ class Points:
         if point is None:
             others = "; the bucket has other histories, which --history selects" if len(self._histories) > 1 else ""
             raise BackupError(f'no point of {latest.history} up to {time_text(latest.time_ms)} has a topic "{topic}"{others}')
-        chosen_time = time_text(point.state.name.time_ms)
+        chosen_time = _exact_time(point)
         notes = []
         if point.state.name != latest:
             if at_ms is not None:
                 raise BackupError(f'topic "{topic}" did not exist at that time; the last earlier point that has it is from {chosen_time}')
             notes.append(f'the latest point has no topic "{topic}", so this uses the last point that has it, from {chosen_time}')
         if at_ms is None and (predecessor := self._predecessor(topic, point, names)):
-            earlier_time = time_text(predecessor.state.name.time_ms)
-            notes.append(f'topic "{topic}" was deleted and created again; this is the new one, and --at "{earlier_time}" selects the old')
+            earlier_time = _exact_time(predecessor)
+            notes.append(f'topic "{topic}" was deleted and created again; this is the new one, and --at {earlier_time} selects the old')
         return point, notes
 
     def _open(self, name: ObjectName) -> Point:
@@ -122,3 +123,9 @@ class Points:
         except DamagedObject:
             # The chosen point does not need these entries.
             return None
+
+
+def _exact_time(point: Point) -> str:
+    """A value for `--at`. Whole seconds would select the point before."""
+    seconds, milliseconds = divmod(point.state.name.time_ms, 1_000)
+    return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%S}.{milliseconds:03}Z"

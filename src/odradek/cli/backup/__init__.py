@@ -13,11 +13,12 @@ COMMAND: Final = Entry(
             examples=("odradek backup run s3://backups/shop", "odradek backup run /mnt/backups --context east --window 30d"),
         ),
         "restore": Entry(
-            "build a cluster as it was at one instant",
+            "restore a cluster or a topic as it was at one instant",
             "odradek.cli.backup.restore",
             examples=(
                 "odradek backup restore s3://backups/shop --data shop",
                 "odradek backup restore /mnt/backups --at '2 hours ago' --data test --rehearse",
+                "odradek backup restore s3://backups/shop --topic orders --as orders-old",
             ),
         ),
         "list": Entry(

@@ -36,6 +36,7 @@ from odradek.cli.backup.bucket_options import add_bucket_arguments, backup_failu
 from odradek.cli.backup.restore_report import Progress, check_space, plan_lines
 from odradek.cli.backup.restore_security import check_security, install_secret
 from odradek.cli.backup.restore_target import ConfiguredNode, Folder, Target, unfinished_plan
+from odradek.cli.backup.restore_topic import add_topic_arguments, check_topic_arguments, restore_topic
 from odradek.cli.common.offset_argument import offset_argument, print_zone_notes
 from odradek.cli.node.up import node_count
 from odradek.cli.problems import CommandFailed, ExitCode
@@ -61,6 +62,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     secret.add_argument("--secret", type=Path, metavar="FILE", help="the cluster.secret of a secured cluster")
     secret.add_argument("--new-secret", action="store_true", help="if that is lost")
     parser.add_argument("--rehearse", action="store_true", help="a copy that leaves the original's systems alone")
+    add_topic_arguments(parser)
     parser.add_argument("--dry-run", action="store_true", help="show the plan, and change nothing")
 
 
@@ -91,6 +93,9 @@ def machine_count(text: str) -> int:
 
 def run(options: argparse.Namespace) -> int:
     print_zone_notes(None if options.at is None else options.at.position)
+    check_topic_arguments(options)
+    if options.topic is not None:
+        return restore_topic(options, None if options.at is None else options.at.position.timestamp_ms)
     target = Folder(options) if options.config is None else ConfiguredNode(options)
     threads = ThreadPoolExecutor(THREADS, "restore")
     try:
