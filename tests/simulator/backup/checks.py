@@ -5,7 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
+from odradek.backup.errors import BackupError
+from odradek.backup.format import Entry
 from odradek.backup.names import ObjectName
+from odradek.backup.reader import HistoryReader
 from odradek.base.identifiers import TopicPartition
 from tests.simulator.backup.journals import FLIPPED, Written
 from tests.simulator.backup.points import Restored
@@ -28,6 +31,16 @@ RESUMES: Final = "points resume after the faults"
 ONE_HISTORY: Final = "a point has one history of a log that has lost records"
 SAME_CONTENTS: Final = "a point of an idle cluster equals it"
 SAME_CLUSTER: Final = "a restored cluster equals its point"
+
+
+def check_objects_listed(reader: HistoryReader, name: ObjectName) -> None:
+    """This is cheap enough for every point."""
+    try:
+        entry = reader.open(name, Entry).header
+        reader.listed(entry.base)
+        list(reader.entries_of(entry))
+    except BackupError as error:
+        raise BrokenPromise(RESTORABLE, f"{name}: {error}") from error
 
 
 def check_steps(name: ObjectName, span: Span, steps_count: int, steps: Sequence[Acknowledged]) -> None:

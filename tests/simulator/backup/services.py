@@ -217,7 +217,7 @@ class ServiceFaults:
     """One fault after the other, mostly of the machine that writes."""
 
     KINDS: Final = (
-        *("kills", "kills", "clean stops", "stalls", "cuts from the cluster"),
+        *("kills", "kills", "clean stops", "stalls", "cuts from the cluster", "slow links", "slow links"),
         *("store errors", "store errors", "store outages", "slow stores", "clock steps"),
     )
 
@@ -250,11 +250,16 @@ class ServiceFaults:
             machine.start()
         elif kind == "stalls":
             await self._stall(machine, duration_s)
-        elif kind == "cuts from the cluster":
+        elif kind in ("cuts from the cluster", "slow links"):
             links = list(both_ways([machine.name], self._region.hosts))
-            around.network.links.cut(links)
+            if kind == "slow links":
+                # The cleaner and retention then run between a snapshot and its fetches.
+                around.network.links.slow_down(links, self._rng.choice((150, 400)))
+            else:
+                around.network.links.cut(links)
             await asyncio.sleep(duration_s)
             around.network.links.mend(links)
+            around.network.links.slow_down(links, 0)
         elif kind == "clock steps":
             step_ms = self._rng.choice((-20_000, -700, 700, 20_000))
             for node in self._region.nodes:

@@ -15,6 +15,7 @@ from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import partial
+from itertools import pairwise
 from typing import Final
 
 from odradek.backup.errors import BackupError
@@ -194,6 +195,8 @@ class _Run:
             reader = self._reader()
             points = [] if reader is None else reader.history.points
             self._check_window(points)
+            for name in points:
+                checks.check_objects_listed(reader, name)
             for name in sorted({points[0], self._rng.choice(points), points[-1]}) if points else ():
                 self._check_point(reader, name)
 
@@ -292,7 +295,7 @@ class _Run:
         """`first` is the first point without the secret. Only reused objects from before it may outlast the window and two bases."""
         plan = self._plan
         between_bases_ms = plan.window_ms // BASES_PER_WINDOW + 2 * plan.interval_ms
-        deadline_ms = self._now_ms + plan.window_ms + 2 * between_bases_ms + ERASURE_SLACK_MS
+        allowed_ms = plan.window_ms + 2 * between_bases_ms + ERASURE_SLACK_MS
         while True:
             await asyncio.sleep(plan.interval_ms / 1000)
             reader, objects = self._reader(), self._bucket.objects_by_name
@@ -304,8 +307,15 @@ class _Run:
                 self.counts["reused objects"] = sum(int(name[:12]) < first.sequence for name in reused)
                 if not old:
                     return
-            if self._now_ms > deadline_ms:
+            if self._running_ms_since(first) > allowed_ms:
                 raise BrokenPromise(checks.ERASED if kept else checks.BOUNDED, f"it still has {(kept or old)[0]}")
+
+    def _running_ms_since(self, first: ObjectName) -> int:
+        """As documented, a pause between two points counts as at most a seventh of the window."""
+        times_ms = sorted(self._span(name).returned_ms for name in self._bucket.stored if name.kind == POINT and name >= first)
+        if self._now_ms - times_ms[-1] > PATIENCE_S * 1_000:
+            raise BrokenPromise(checks.RESUMES, "they have stopped again")
+        return sum(min(later - earlier, self._plan.window_ms // BASES_PER_WINDOW) for earlier, later in pairwise(times_ms))
 
     def _count_objects(self) -> None:
         kinds = Counter(name.kind for name in self._bucket.stored)

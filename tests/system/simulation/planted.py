@@ -14,6 +14,7 @@ from tests.simulator.coordinator_simulation import simulate_coordinators
 from tests.simulator.record_simulation import simulate
 from tests.support.from_sources import output_from_sources
 from tests.system.simulation import aimed_scenarios
+from tests.system.simulation.planted_backup_bugs import PLANTED_BACKUP_BUGS
 from tests.system.simulation.planted_bugs import (
     PLANTED_BUGS,
     log_end_counts_as_recovery_point,
@@ -75,6 +76,7 @@ SCENARIO_OF: Final[Mapping[Plant, Scenario]] = {
     **PLANTED_LASTING_BUGS,
     **PLANTED_COMPACTION_BUGS,
     **PLANTED_STANDBY_BUGS,
+    **PLANTED_BACKUP_BUGS,
 }
 
 
