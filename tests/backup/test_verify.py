@@ -72,7 +72,7 @@ def test_damage_of_any_object_is_named_and_intact_points_can_be_read(two_states,
     # The absence of the first base looks like its expiry, and only the cluster knows its last point.
     unnoticed = {str(min(history.bases)), str(history.points[-1])} if damage is None else set()
     # No point uses a base that was written after the last one.
-    unused = {str(base) for base in history.bases if base.first_sequence > history.points[-1].sequence}
+    unused = {str(base) for base in history.bases if base.sequence > history.points[-1].base_sequence}
 
     for name in sorted(content.keys() - unnoticed - unused):
         site.bucket = bucket_with(content)

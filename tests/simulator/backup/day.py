@@ -1,4 +1,4 @@
-"""Counts the requests that a small cluster's backup makes to its store in a day, with default settings: python -m tests.simulator.backup.day
+"""Counts the store requests of a small cluster's backup in a day, with default settings: python -m tests.simulator.backup.day
 
 The bucket starts with the eight days of points that it has once its window is full, so listings and deletions have their lasting size.
 A listing costs one request per 1,000 names. A deletion costs one per 1,000 names on S3, and one per name in a store without batches.
