@@ -124,6 +124,12 @@ mirror:
   alias: local
   # MirrorMaker 2's settings, such as {clusters: "east,local", east.bootstrap.servers: "east:9092", east->local.enabled: true}.
   config: {}
+backup:
+  enabled: false
+  # s3://, gs:// or az://BUCKET/PREFIX, with credentials from extraEnv or the serviceAccount; or a folder in extraVolumeMounts.
+  to: ""
+  # Every point is kept this long.
+  window: 7d
 
 # The Job that creates the services' users and ACLs. It inherits what a service does, and also takes resources and podLabels.
 usersJob:

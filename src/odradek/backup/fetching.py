@@ -10,10 +10,10 @@ import asyncio
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from itertools import groupby, islice
-from typing import Final, NamedTuple, final
+from typing import Final, NamedTuple, Protocol, final
 
 from odradek.backup.format import Position
-from odradek.backup.packing import Packer, Sizes
+from odradek.backup.packing import Sizes
 from odradek.base.error_codes import ErrorCode, error_entry
 from odradek.base.errors import CorruptRecords
 from odradek.base.identifiers import NO_LEADER_EPOCH, TopicPartition
@@ -89,11 +89,21 @@ def scan(records: bytes, position: Position, target: Position) -> Scanned:
     return Scanned(size, Position(end, epoch), has_gap, is_replaced=False)
 
 
+class Sink(Protocol):
+    """What a `Fetcher` needs of a `packing.Packer`."""
+
+    added_bytes: int
+
+    def add(self, key: PartitionKey, first: int, end: int, batches: bytes, *, is_compacted: bool) -> None: ...
+
+    async def wait_for_space(self) -> None: ...
+
+
 @final
 class Fetcher:
     """Adds what it fetches to `packer`."""
 
-    def __init__(self, requester: Requester, packer: Packer, sizes: Sizes) -> None:
+    def __init__(self, requester: Requester, packer: Sink, sizes: Sizes) -> None:
         self._requester = requester
         self._packer = packer
         self._sizes = sizes

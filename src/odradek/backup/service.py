@@ -158,6 +158,8 @@ class BackupService:
 
 def _raise_if_lasting(error: Exception) -> None:
     if isinstance(error, RequestRefused) and error.code is ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
-        raise BackupError(f"only an administrator can take a backup: {reason_of(error)}") from error
+        raise BackupError(
+            f"only an administrator can take a backup, with ClusterAction and AlterConfigs on the cluster: {reason_of(error)}"
+        ) from error
     if isinstance(error, RequestRefused) and error.code in (ErrorCode.UNSUPPORTED_VERSION, ErrorCode.INVALID_CONFIG):
         raise BackupError(f"this cluster cannot be backed up: {reason_of(error)}") from error

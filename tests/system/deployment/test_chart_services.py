@@ -3,7 +3,9 @@
 import json
 
 import pytest
+import yaml
 
+from odradek.cli.main import argument_parser
 from odradek.config.properties import parse_properties
 from tests.connect.scripted_http import ScriptedServer
 from tests.support.polling import eventually, wait_until
@@ -31,6 +33,18 @@ def test_update_of_a_service_pauses_between_its_pods_through_readiness(replicas,
     assert pod["spec"]["containers"][0]["readinessProbe"].get("initialDelaySeconds") == delay_s
 
 
+def test_backup_runs_a_valid_command_as_a_user_that_may_take_snapshots():
+    objects = render("-f", PLATFORM, "--set", "backup.enabled=true,backup.to=s3://backups/shop,backup.window=30d")
+    (container,) = by_component(objects)["backup"]["spec"]["containers"]
+
+    options = argument_parser("backup").parse_whole([*container["command"][1:], *container["args"]])
+
+    assert (options.url, options.window, options.metrics_port.port) == ("s3://backups/shop", 30 * 86_400_000, 9404)
+    acls = yaml.safe_load(data_of(objects, "ConfigMap", "shop-odradek-users")["users.yaml"])["acls"]
+    operations = {operation for acl in acls if acl["principal"] == "User:odradek-backup" for operation in acl["operations"]}
+    assert operations == {"Describe", "AlterConfigs", "ClusterAction", "Read"}
+
+
 def test_misspelled_and_inapplicable_values_are_rejected():
     names = ["regsitry", "auth.enable", "sql.replica", "sql.storage.sise", "rest.resources.limit", "console.replicas", "registry.alias"]
     result = helm("template", CHART, "--kube-version", "1.31.0", *(f"--set-string={name}=2" for name in names))
@@ -44,6 +58,8 @@ def test_misspelled_and_inapplicable_values_are_rejected():
         ("auth.enabled=false,console.service.type=LoadBalancer", "requires auth.enabled"),
         (r"mirror.config.east\.sasl\.password=hunter2", "would expose east.sasl.password"),
         (r"connect.config.schema\.registry\.url=https://example.com", "cannot override schema.registry.url"),
+        ("backup.enabled=true", "backup.to must be"),
+        ("backup.enabled=true,backup.to=/backups", "mount its volume"),
         ("mirror.alias=west", "must list this cluster"),
         ("serviceAccount.create=false", "rack.enabled requires"),
     ],

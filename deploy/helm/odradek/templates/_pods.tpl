@@ -155,7 +155,7 @@ brokers, so the first start waits for three nodes. Once the topic exists, a node
     - |
       trap 'exit 1' TERM
       until
-        {{- if eq .own.component "mirror" }}
+        {{- if eq .own.component "mirror" "backup" }}
         {{ $check }}
         {{- else }}
         {{- with .own.stateTopic }}

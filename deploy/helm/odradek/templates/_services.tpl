@@ -42,6 +42,11 @@ mirror:
   hasFile: true
   scheme: http
   alias: local
+backup:
+  kind: Deployment
+  port: 9404
+  command: [backup, run, "--metrics-port=*:9404"]
+  scheme: http
 {{- end }}
 
 {{- define "odradek.sqlId" -}}
@@ -81,6 +86,12 @@ mirror:
 {{- end }}
 {{- if and .own.alias (not (has .own.alias (regexSplit "[, ]+" (toString .own.config.clusters) -1))) }}
 {{- fail (printf "mirror.config.clusters must list this cluster, whose mirror.alias is %s" .own.alias) }}
+{{- end }}
+{{- if and (eq $component "backup") (not (regexMatch "^((s3|gs|az)://|(file://)?/)" (.own.to | default ""))) }}
+{{- fail "backup.to must be s3://, gs:// or az://BUCKET/PREFIX, or the path of a mounted volume" }}
+{{- end }}
+{{- if and (regexMatch "^(file://)?/" (.own.to | default "")) (not .own.extraVolumeMounts) }}
+{{- fail "backup.to is a folder, so mount its volume with backup.extraVolumes and backup.extraVolumeMounts" }}
 {{- end }}
 {{- $fixed := include "odradek.serviceSettings" . | fromYaml }}
 {{- if not .own.alias }}
@@ -146,7 +157,12 @@ service.properties: | {{- include "odradek.properties" $settings | trim | ninden
 {{- $namespace := .root.Release.Namespace }}
 {{- $pod := printf "$(POD_NAME).%s-services.%s.svc.%s" (include "odradek.name" .root) $namespace $values.clusterDomain -}}
 - --log-format={{ $values.logFormat }}
-{{- if ne $own.component "mirror" }}
+{{- if eq $own.component "backup" }}
+{{- with $own.window }}
+- --window={{ . }}
+{{- end }}
+- {{ quote $own.to }}
+{{- else if ne $own.component "mirror" }}
 - --host=*
 - --port={{ $own.port }}
 {{- range list "" (print "." $namespace) (print "." $namespace ".svc") (print "." $namespace ".svc." $values.clusterDomain) }}
@@ -235,6 +251,10 @@ mirror:
   - {topic: "*", operations: [Read, Write, Create, Alter, DescribeConfigs, AlterConfigs]}
   - {group: "*", operations: [Read]}
   - {transactional_id: odradek-mirror-, pattern: prefixed, operations: [Write]}
+backup:
+  # A snapshot has every user's SCRAM credentials, so it needs ClusterAction. The lease needs AlterConfigs.
+  - {cluster: true, operations: [Describe, AlterConfigs, ClusterAction]}
+  - {topic: "*", operations: [Read]}
 {{- end }}
 
 {{/* The input of `odradek apply`. */}}

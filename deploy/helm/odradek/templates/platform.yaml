@@ -1,4 +1,4 @@
-{{- /* The registry, Connect, SQL, the REST proxy, the console and the mirror. _services.tpl has their differences. */}}
+{{- /* The registry, Connect, SQL, the REST proxy, the console, the mirror and the backup. _services.tpl has their differences. */}}
 {{- $services := include "odradek.services" . | fromYaml }}
 {{- if $services }}
 # Gives each pod of a service its DNS name. A pod can lead its peers before it is ready.
@@ -48,8 +48,8 @@ metadata:
   annotations: {{ ($own.service).annotations | default dict | toJson }}
 spec:
   type: {{ ($own.service).type | default "ClusterIP" }}
-  {{- if eq $component "mirror" }}
-  # The metrics of a stalled mirror must stay reachable.
+  {{- if eq $component "mirror" "backup" }}
+  # The metrics of a stalled service must stay reachable.
   publishNotReadyAddresses: true
   {{- end }}
   selector: {{- toYaml $selector | nindent 4 }}

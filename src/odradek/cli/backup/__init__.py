@@ -29,7 +29,7 @@ COMMAND: Final = Entry(
         "verify": Entry(
             "check every object of a backup",
             "odradek.cli.backup.verify",
-            examples=("odradek backup verify s3://backups/shop", "odradek backup verify /mnt/backups -o json"),
+            examples=("odradek backup verify s3://backups/shop", "odradek backup verify /mnt/backups --compare --context east"),
         ),
         "forget": Entry(
             "stop reporting a backup, or start a new copy",

@@ -6,8 +6,8 @@ import argparse
 import json
 import shlex
 import time
-from collections.abc import Iterator, Mapping
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import Executor, ThreadPoolExecutor
 from typing import Final
 
 from odradek.backup.histories import History, choose_point, histories_in
@@ -16,11 +16,14 @@ from odradek.base.name_lists import counted
 from odradek.base.units import bytes_text, time_text
 from odradek.broker.tiering.stores.bucket import Bucket
 from odradek.cli.backup.bucket_options import add_bucket_arguments, backup_failures, bucket_of
+from odradek.cli.backup.restore import point_time
+from odradek.cli.backup.verify_restore import cluster_status, restore_and_compare
 from odradek.cli.common.cluster_command import add_cluster_arguments
+from odradek.cli.common.offset_argument import print_zone_notes
 from odradek.cli.output.report import Report
 from odradek.cli.output.status_line import status_line
 from odradek.cli.output.table import JSON
-from odradek.cli.problems import CommandFailed
+from odradek.cli.problems import CommandFailed, ExitCode
 
 THREADS: Final = 16
 PROGRESS_INTERVAL_S: Final = 0.2
@@ -29,14 +32,35 @@ PROGRESS_INTERVAL_S: Final = 0.2
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_bucket_arguments(parser)
     parser.add_argument("--history", metavar="NAME", help="only this one of `backup list`; default: all")
+    parser.add_argument("--restore", action="store_true", help="also restore a point in TMPDIR, and check its logs")
+    parser.add_argument("--compare", action="store_true", help="like --restore, and compare them with the cluster")
+    parser.add_argument("--at", type=point_time, metavar="TIME", help="the point to restore; default: the last one")
     add_cluster_arguments(parser)
 
 
 def run(options: argparse.Namespace) -> int:
+    restores = options.restore or options.compare
+    if options.at is not None and not restores:
+        raise CommandFailed("--at applies only to --restore and --compare", code=ExitCode.WRONG_USAGE)
+    print_zone_notes(None if options.at is None else options.at.position)
     bucket = bucket_of(options)
-    with backup_failures():
-        histories = _chosen(histories_in(bucket.objects()), options.history)
-        all_findings = _verify(bucket, histories)
+    if options.compare:
+        # A wrong address should not be reported only after the whole bucket was read.
+        cluster_status(options)
+    threads = ThreadPoolExecutor(THREADS, "verify")
+    try:
+        with backup_failures():
+            exit_code = _report(_verify(bucket, _listed(bucket, options.history), threads), options).show()
+            # The last point may be the damaged one.
+            if not restores or (exit_code != ExitCode.DONE and options.at is None):
+                return exit_code
+            status = cluster_status(options) if options.compare else None
+            return restore_and_compare(options, bucket, _listed(bucket, options.history), status, threads).show() or exit_code
+    finally:
+        threads.shutdown(wait=False, cancel_futures=True)
+
+
+def _report(all_findings: Sequence[Findings], options: argparse.Namespace) -> Report:
     report = Report()
     for findings in all_findings:
         report.lines += [json.dumps(_data(findings))] if options.output == JSON else _lines(findings)
@@ -49,11 +73,12 @@ def run(options: argparse.Namespace) -> int:
             )
         elif findings.damages:
             report.failures.append(_failure(findings, options))
-    return report.show()
+    return report
 
 
-def _chosen(histories: Mapping[str, History], name: str | None) -> dict[str, History]:
+def _listed(bucket: Bucket, name: str | None) -> dict[str, History]:
     """The histories that have points. Raises BackupError if there is none."""
+    histories = histories_in(bucket.objects())
     with_points = {key: history for key, history in sorted(histories.items()) if history.points}
     chosen = {key: history for key, history in with_points.items() if name in (None, key, key.partition("/")[0])}
     if not chosen:
@@ -61,7 +86,7 @@ def _chosen(histories: Mapping[str, History], name: str | None) -> dict[str, His
     return chosen
 
 
-def _verify(bucket: Bucket, histories: Mapping[str, History]) -> list[Findings]:
+def _verify(bucket: Bucket, histories: Mapping[str, History], threads: Executor) -> list[Findings]:
     line, total_bytes = status_line(), sum(history.size_bytes for history in histories.values())
     checked_bytes, shown_s = 0, time.monotonic()
 
@@ -72,12 +97,10 @@ def _verify(bucket: Bucket, histories: Mapping[str, History]) -> list[Findings]:
             shown_s = time.monotonic()
             line.show(f"checked {bytes_text(checked_bytes)} of {bytes_text(total_bytes)}")
 
-    threads = ThreadPoolExecutor(THREADS, "verify")
     try:
         return [Verification(bucket, threads, time.sleep, on_progress).run(history) for history in histories.values()]
     finally:
         line.clear()
-        threads.shutdown(wait=False, cancel_futures=True)
 
 
 def _lines(findings: Findings) -> Iterator[str]:

@@ -1,0 +1,124 @@
+"""`odradek backup verify --restore`: restores one point to a temporary folder, and compares its logs. No node is started on them."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import random
+import time
+from collections.abc import Mapping
+from concurrent.futures import Executor
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from odradek.backup.batches import retrying
+from odradek.backup.comparison import ClusterComparison, bucket_differences, compare_with_cluster
+from odradek.backup.histories import History, choose_point
+from odradek.backup.names import history_name
+from odradek.backup.reader import ClusterState, HistoryReader
+from odradek.backup.restore import Restore
+from odradek.backup.restore_plan import new_plan
+from odradek.backup.restored_logs import NodeDirectories
+from odradek.base.clock import SystemClock
+from odradek.base.name_lists import counted
+from odradek.base.units import time_text
+from odradek.broker.tiering.stores.bucket import Bucket
+from odradek.cli.backup.restore_report import Progress, check_space
+from odradek.cli.common.cluster_command import on_cluster
+from odradek.cli.output.report import Report
+from odradek.cli.output.status_line import status_line
+from odradek.cli.output.table import JSON
+from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.client.admin.admin_client import AdminClient
+from odradek.protocol.standby import StandbyStatus
+from odradek.storage.files.filesystem import RealFileSystem
+
+
+def cluster_status(options: argparse.Namespace) -> StandbyStatus:
+    statuses = []
+
+    async def read(admin: AdminClient) -> int:
+        statuses.append(await admin.standby.status())
+        return ExitCode.DONE
+
+    on_cluster(options, read)
+    if statuses[0] is None:
+        raise CommandFailed("this cluster does not run Odradek, so it has no backup", help_line="select the cluster with --context or -b")
+    return statuses[0]
+
+
+def restore_and_compare(
+    options: argparse.Namespace, bucket: Bucket, histories: Mapping[str, History], status: StandbyStatus | None, threads: Executor
+) -> Report:
+    """`status` is that of the cluster to compare with, from before `histories` were listed."""
+    own_history = None if status is None else history_name(status.cluster_id, status.generation)
+    if own_history is not None and own_history not in histories:
+        help_line = "select the cluster that was backed up with --context or -b, or use --restore instead"
+        raise CommandFailed(f"this cluster's history is {own_history}, and the bucket has {', '.join(histories)}", help_line=help_line)
+    point = choose_point(histories, None if options.at is None else options.at.position.timestamp_ms, own_history or options.history)
+    reader = HistoryReader(bucket, histories[point.history])
+    state = retrying(reader.state_at, time.sleep)(point)
+    with TemporaryDirectory(prefix="odradek-verify-") as folder:
+        _restore(reader, state, histories, folder, threads)
+        differences = bucket_differences(reader, state, Path(folder), threads, time.sleep)
+        comparison = None if status is None else _compare(options, state, Path(folder))
+    if status is not None and comparison is not None:
+        differences += comparison.differences
+        stored_ms = next((backup.point_ms for backup in status.backups or () if backup.url == options.url), None)
+        if stored_ms is not None and all(listed.time_ms != stored_ms for listed in reader.history.points):
+            differences.append(f"the cluster has stored a point at {time_text(stored_ms)}, which the bucket lacks")
+    return _report(options, state, differences, comparison)
+
+
+def _restore(reader: HistoryReader, state: ClusterState, histories: Mapping[str, History], folder: str, threads: Executor) -> None:
+    clock, rng = SystemClock(), random.SystemRandom()
+    plan = new_plan(state, histories, [[1]], 1, clock.now_ms(), rng, is_rehearsal=True)
+    nodes = [NodeDirectories(RealFileSystem(), 1, [folder], folder)]
+    restore = Restore(reader, state, plan, nodes, threads, time.sleep)
+    sizes = restore.sizes()
+    try:
+        check_space(nodes, restore.image, sizes)
+    except CommandFailed as failure:
+        raise CommandFailed(failure.what, help_line="set TMPDIR to a folder on a larger disk") from failure
+    progress = Progress(sum(sizes.values()))
+    try:
+        restore.run(clock, rng, progress.show)
+    finally:
+        progress.clear()
+
+
+def _compare(options: argparse.Namespace, state: ClusterState, directory: Path) -> ClusterComparison:
+    comparisons, line = [], status_line()
+
+    async def compare(admin: AdminClient) -> int:
+        comparisons.append(await compare_with_cluster(admin, state, directory, lambda count: line.show(f"compared {count:,} records")))
+        return ExitCode.DONE
+
+    try:
+        on_cluster(options, compare)
+    finally:
+        line.clear()
+    return comparisons[0]
+
+
+def _report(options: argparse.Namespace, state: ClusterState, differences: list[str], comparison: ClusterComparison | None) -> Report:
+    what = f"the point of {time_text(state.name.time_ms)}"
+    if options.output == JSON:
+        data = {
+            "history": state.name.history,
+            "restored_point_ms": state.name.time_ms,
+            "compared_records": None if comparison is None else comparison.records_count,
+            "differences": differences,
+        }
+        lines = [json.dumps(data)]
+    else:
+        partitions_count = sum(len(topic.partitions) for topic in state.topics.values())
+        lines = [f"restored {what}, and compared its {counted(partitions_count, 'partition')} with the bucket"]
+        if comparison is not None:
+            deleted = f"; {counted(comparison.deleted_count, 'partition')} no longer exist" if comparison.deleted_count else ""
+            lines.append(f"compared {counted(comparison.records_count, 'record')} with the cluster{deleted}")
+        lines += [f"  {difference}" for difference in differences]
+    if not differences:
+        return Report(lines)
+    help_line = "unless the cluster has lost records since, start a new copy with `odradek backup forget URL --force`"
+    return Report(lines, [CommandFailed(f"{what} has {counted(len(differences), 'difference')}", help_line=help_line)])

@@ -1,0 +1,200 @@
+"""`odradek up --backup-to` and the commands around it, on real processes."""
+
+import json
+import shutil
+import stat
+
+import pytest
+import zstandard
+
+from odradek.backup.format import PREFIX
+from odradek.cli.node.security_folder import current_secret, security_folder_of
+from tests.support.odradek_node import free_port
+from tests.support.polling import wait_until
+from tests.support.regions import Process, Region, odradek
+from tests.support.s3_server import BUCKET, s3_server
+from tests.support.shell_line import output_of, run_line
+
+pytestmark = pytest.mark.timeout(600)
+
+
+@pytest.fixture(autouse=True)
+def contexts(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    monkeypatch.chdir(tmp_path)
+
+
+def histories(url="bucket"):
+    return [json.loads(line) for line in run_line(f"odradek backup list {url} -o json").out.splitlines()]
+
+
+def wait_for_points(histories_count=1, url="bucket"):
+    wait_until(lambda: histories(url), "a point", accept=lambda found: sum(bool(row["points"]) for row in found) == histories_count)
+
+
+def wait_for_status(region, text):
+    command = f"odradek status --timeout 30s --context {region.name}"
+    return wait_until(lambda: run_line(command).out, text, accept=lambda output: text in output)
+
+
+def wait_for_output(process, text):
+    wait_until(process.output, text, accept=lambda output: text in output)
+
+
+def contents_of(folder):
+    """Every stored byte, and the decompressed headers."""
+    contents = [path.read_bytes() for path in folder.rglob("*") if path.is_file()]
+    headers = [content[PREFIX.size :][: PREFIX.unpack_from(content)[2]] for content in contents if content.startswith(b"ODRB")]
+    return b"".join([*contents, *map(zstandard.decompress, headers)])
+
+
+def save_context(region):
+    output_of("context", "add", region.name, "--replace", "-b", region.bootstrap, "--config", f"{region.name}.security/client.properties")
+
+
+def produce(region, value):
+    assert run_line(f"odradek produce orders --context {region.name}", f"{value}\n".encode()).code == 0
+
+
+@pytest.mark.parametrize(
+    ("words", "error"),
+    [
+        ("--backup-to data/backup", "must not contain each other"),
+        ("--backup-to data/backup --nodes 3", "must not contain each other"),
+        ("--backup-to ftp://host/a", "is not the URL of a backup"),
+        ("--backup-to s3://key:secret@bucket", "cannot have credentials"),
+        ("--backup-window 1d", "applies only to --backup-to"),
+        ("--backup-to bucket --backup-window 1s", "at least 1m"),
+    ],
+)
+def test_wrong_option_is_rejected_before_anything_is_written(tmp_path, words, error):
+    ran = run_line(f"odradek up --data data --port 0 {words}")
+
+    assert (ran.code, error in ran.err) == (2, True), ran
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_secured_backup_needs_an_administrator_has_no_secret_and_survives_a_rotation(tmp_path):
+    bucket = tmp_path / "bucket"
+    with Region(tmp_path, "east") as east:
+        east.start("--secure", "--backup-to", "bucket")
+        save_context(east)
+        wait_for_points()
+        assert stat.S_IMODE(bucket.stat().st_mode) == 0o700
+        assert "standby     -        none" in wait_for_status(east, "backup      ok")
+        assert "standby" not in run_line("odradek doctor --context east").out
+
+        assert run_line("odradek user create alice --password-stdin --context east", b"alices-password\n").code == 0
+        east.run("acl", "create", "--user", "alice", "--read", "*", "--write", "*", "--yes")
+        old = current_secret(security_folder_of(east.data))
+        settings = (tmp_path / "east.security/client.properties").read_text()
+        for password, error in (("wrong", "Invalid username or password"), ("alices-password", "only an administrator")):
+            login = settings.replace(old.password_by_user["admin"], password).replace('"admin"', '"alice"').replace("=admin", "=alice")
+            (tmp_path / "alice.properties").write_text(login)
+            output_of("context", "add", "alice", "--replace", "-b", east.bootstrap, "--config", "alice.properties")
+            service = Process(tmp_path, "alice", odradek("backup", "run", "stolen", "--context", "alice"))
+            wait_until(lambda service=service: not service.is_running, "the rejection")
+            assert error in service.output()
+        assert not [path for path in tmp_path.glob("stolen/**/*") if path.is_file()]
+
+        # The permissions that the Helm chart gives its service.
+        east.run("acl", "create", "--user", "alice", "--cluster-action", "cluster:", "--alter-configs", "cluster:", "--yes")
+        output_of("context", "add", "alice", "--replace", "-b", east.bootstrap, "--config", "alice.properties")
+        produce(east, "first")
+        service = Process(tmp_path, "alice", odradek("backup", "run", "allowed", "--context", "alice"))
+        try:
+            wait_until(lambda: any(row["points"] for row in histories("allowed")) or not service.is_running, "a point")
+            service.stop()
+        finally:
+            service.kill()
+        east.run("backup", "forget", "allowed", "--yes")
+
+        output_of("cluster", "secret", "create", "--data", "east")
+        assert "standby" not in output_of("cluster", "secret", "use", "--data", "east", "-b", east.bootstrap)
+        east.process.stop()
+        east.start("--secure", "--backup-to", "bucket")
+        save_context(east)
+        output_of("cluster", "secret", "retire", "--data", "east", "-b", east.bootstrap)
+        wait_for_status(east, "backup      ok")
+        produce(east, "just-before-the-stop")
+        east.process.stop()
+
+    stored = contents_of(bucket)
+    assert b"just-before-the-stop" in stored
+    secrets = ["alices-password", "PRIVATE KEY"]
+    for secret in (old, current_secret(security_folder_of(east.data))):
+        secrets += [*secret.password_by_user.values(), secret.token_secret, secret.authority.splitlines()[1]]
+    assert [secret for secret in secrets if secret.encode() in stored] == []
+    assert run_line("odradek backup verify bucket").code == 0
+
+
+def test_unmounted_folder_is_not_replaced_until_the_backup_is_forgotten(tmp_path):
+    bucket = tmp_path / "bucket"
+    with Region(tmp_path, "east", services=["metrics"]) as east:
+        east.start("--backup-to", "bucket")
+        wait_for_status(east, "backup      ok")
+        metrics = east.get("metrics", "/metrics")[1]
+        assert f'odradek_backup_point_age_seconds{{url="file://{bucket}"}}' in metrics
+        assert "odradek_standby" not in metrics
+        east.process.stop()
+        shutil.rmtree(bucket)
+        bucket.mkdir()
+
+        east.start("--backup-to", "bucket")
+
+        wait_for_output(east.process, "mount its volume")
+        wait_for_status(east, "has stopped")
+        assert list(bucket.iterdir()) == []
+        east.run("backup", "forget", "bucket", "--force", "--yes")
+        wait_for_points()
+
+
+def test_two_clusters_and_two_histories_share_a_bucket_without_overwriting(tmp_path):
+    with Region(tmp_path, "east") as east, Region(tmp_path, "west") as west, Region(tmp_path, "other") as other:
+        east.start("--backup-to", "bucket")
+        west.start("--standby-of", "east", "--backup-to", "bucket")
+        produce(east, "first")
+        west.run("standby", "status", "--wait", "--timeout", 90)
+        wait_for_points()
+        assert len(histories()) == 1
+        east.process.stop()
+        before = {path: path.read_bytes() for path in tmp_path.glob("bucket/*/*/*")}
+        shutil.copytree("east", "copy")
+        output_of("storage", "restore", "copy", "--data", "east", "--yes")
+
+        west.run("standby", "promote", "--detach", "--yes")
+        east.start("--backup-to", "bucket")
+        other.start("--backup-to", "bucket")
+
+        wait_for_points(4)
+    assert {path: path.read_bytes() for path in before} == before
+    assert run_line("odradek backup verify bucket").code == 0
+
+
+def test_wrong_bucket_is_reported_and_the_cluster_keeps_serving(tmp_path, monkeypatch):
+    with s3_server("moto_server", tmp_path) as server, Region(tmp_path, "east", nodes=3) as east:
+        for name, value in server.address.items():
+            monkeypatch.setenv(f"ODRADEK_BACKUP_OPTION_{name.upper()}", value)
+        east.start("--backup-to", "s3://missing")
+        wait_for_output(east.process, "the bucket does not exist")
+        produce(east, "served")
+        wait_for_status(east, "is failing")
+        assert "the bucket does not exist" in run_line("odradek backup run s3://missing --context east").err
+
+        east.ports["service"] = free_port()
+        words = ["backup", "run", f"s3://{BUCKET}/east", "--context", "east", "--metrics-port", east.ports["service"]]
+        service = Process(tmp_path, "service", odradek(*words))
+        try:
+            wait_for_points(url=f"s3://{BUCKET}/east")
+            assert "odradek_backup_service_writing 1" in east.get("service", "/metrics")[1]
+            east.wait_until_active("service")
+            service.stop()
+        finally:
+            service.kill()
+        assert run_line(f"odradek backup verify s3://{BUCKET}/east").code == 0
+
+
+def test_service_exits_if_the_cluster_cannot_be_reached():
+    ran = run_line(f"odradek backup run bucket -b 127.0.0.1:{free_port()}")
+
+    assert (ran.code, "cannot reach" in ran.err) == (1, True), ran
