@@ -241,43 +241,51 @@ def latency_rows(effort: Effort) -> Iterator[str]:
 
 def _latency_cells(effort: Effort, nodes: int, *, is_control: bool) -> str:
     with _pair(nodes, 1) as (primary, standby):
-        primary.broker.replicas = range(1, nodes + 1)
-        create_topic(primary.broker, "timed", 1)
         if is_control:
-            _give_idle_priority(standby, primary.link)
-        plan = LoadPlan(
-            frames=produce_frames("timed", 1, single_record_batch(1_024)),
-            connections=10,
-            in_flight=1,
-            measured_s=effort.latency_round_s,
-            warm_s=0.3,
-            rate=effort.latency_rate,
-            checked_positions=produce_error_positions("timed"),
-        )
-        latencies: dict[bool, list[LatencyHistogram]] = {True: [], False: []}
-        cpu_s_per_write: dict[bool, list[float]] = {True: [], False: []}
-        for is_held in (False, True) * effort.latency_rounds:
+            assert standby.broker.process_id is not None
+            give_idle_priority(standby.broker.process_id)
+            primary.link.loop.call_soon_threadsafe(os.sched_setscheduler, 0, os.SCHED_IDLE, os.sched_param(0))
+
+        def hold(is_held: bool) -> None:
             primary.link.hold(is_held=is_held)
             if not is_held:
                 _odradek("standby", "status", "--wait", "-b", standby.near)
-            started_cpu_s = primary.broker.cpu_s()
-            outcome = run_load(primary.broker, plan)
-            cpu_s_per_write[is_held].append((primary.broker.cpu_s() - started_cpu_s) / outcome.responses_total)
-            latencies[is_held].append(outcome.latencies)
+
+        return compared_latency(primary, nodes, effort, hold)
+
+
+def compared_latency(primary: Region, nodes: int, effort: Effort, hold: Callable[[bool], None]) -> str:
+    """The cells of a row. `hold` cuts the follower off, or lets it catch up."""
+    primary.broker.replicas = range(1, nodes + 1)
+    create_topic(primary.broker, "timed", 1)
+    plan = LoadPlan(
+        frames=produce_frames("timed", 1, single_record_batch(1_024)),
+        connections=10,
+        in_flight=1,
+        measured_s=effort.latency_round_s,
+        warm_s=0.3,
+        rate=effort.latency_rate,
+        checked_positions=produce_error_positions("timed"),
+    )
+    latencies: dict[bool, list[LatencyHistogram]] = {True: [], False: []}
+    cpu_s_per_write: dict[bool, list[float]] = {True: [], False: []}
+    for is_held in (False, True) * effort.latency_rounds:
+        hold(is_held)
+        started_cpu_s = primary.broker.cpu_s()
+        outcome = run_load(primary.broker, plan)
+        cpu_s_per_write[is_held].append((primary.broker.cpu_s() - started_cpu_s) / outcome.responses_total)
+        latencies[is_held].append(outcome.latencies)
     alone_ms, followed_ms = (together(latencies[is_held]).percentile_ns(99) / 1e6 for is_held in (True, False))
     cpu_ratio = statistics.median(cpu_s_per_write[False]) / statistics.median(cpu_s_per_write[True])
     return f"{alone_ms:.2f} | {followed_ms:.2f} | {followed_ms / alone_ms:.2f} | {cpu_ratio:.2f}"
 
 
-def _give_idle_priority(standby: Region, link: LongLink) -> None:
+def give_idle_priority(root_id: int) -> None:
     """The policy belongs to a thread, and new threads inherit it."""
-    assert standby.broker.process_id is not None
-    no_priority = os.sched_param(0)
-    for process_id in processes.process_tree(standby.broker.process_id):
+    for process_id in processes.process_tree(root_id):
         for thread in Path(f"/proc/{process_id}/task").iterdir():
             with suppress(ProcessLookupError):
-                os.sched_setscheduler(int(thread.name), os.SCHED_IDLE, no_priority)
-    link.loop.call_soon_threadsafe(os.sched_setscheduler, 0, os.SCHED_IDLE, no_priority)
+                os.sched_setscheduler(int(thread.name), os.SCHED_IDLE, os.sched_param(0))
 
 
 def idle_rows(effort: Effort) -> Iterator[str]:
