@@ -28,6 +28,7 @@ from odradek.backup.reader import ClusterState, HistoryReader
 from odradek.backup.restore import Restore
 from odradek.backup.restore_plan import RestorePlan, new_plan
 from odradek.backup.restored_metadata import image_checksum
+from odradek.base.allocator_tuning import keep_freed_memory
 from odradek.base.clock import SystemClock
 from odradek.base.errors import StorageFailure
 from odradek.base.units import duration_text, time_text
@@ -94,6 +95,7 @@ def machine_count(text: str) -> int:
 def run(options: argparse.Namespace) -> int:
     print_zone_notes(None if options.at is None else options.at.position)
     check_topic_arguments(options)
+    keep_freed_memory()
     if options.topic is not None:
         return restore_topic(options, None if options.at is None else options.at.position.timestamp_ms)
     target = Folder(options) if options.config is None else ConfiguredNode(options)

@@ -22,6 +22,7 @@ from odradek.backup.folder import BackupFolder
 from odradek.backup.metrics import families
 from odradek.backup.service import BackupService
 from odradek.backup.writer import INTERVAL_MS_DEFAULT, WINDOW_MS_DEFAULT, Settings
+from odradek.base.allocator_tuning import keep_freed_memory
 from odradek.base.periodic_collection import periodic_collection
 from odradek.base.prometheus import at_hand
 from odradek.broker.metrics.endpoint import MetricsEndpoint
@@ -59,6 +60,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(options: argparse.Namespace) -> int:
     start_logging(options)
+    keep_freed_memory()
     return run_service(options, None)
 
 
