@@ -51,13 +51,16 @@ def read_batches(
         StoreError: the store has rejected a request, or stays unavailable.
     """
 
-    def read(group: list[Wanted]) -> list[tuple[PartitionKey, bytes]]:
+    def read(group: list[Wanted]) -> list[tuple[Wanted, memoryview]]:
         contents = reader.read_adjacent([wanted.located for wanted in group])
-        return [(wanted.located.extent.key, _trimmed(bytes(content), wanted)) for wanted, content in zip(group, contents, strict=True)]
+        return list(zip(group, contents, strict=True))
 
     groups = _adjacent(wanted_extents(reader, state, offsets, threads, sleep))
     for results in prefetched(threads, retrying(read, sleep), groups, READS_AHEAD):
-        yield from ((key, batches) for key, batches in results if batches)
+        for wanted, content in results:
+            # Copied only now, so that one buffer is reused, instead of one for each read that is ahead.
+            if batches := _trimmed(bytes(content), wanted):
+                yield wanted.located.extent.key, batches
 
 
 def wanted_extents(
