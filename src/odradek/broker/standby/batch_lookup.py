@@ -15,7 +15,8 @@ from odradek.records.header import HEADER_SIZE, BatchHeader, parse_header
 from odradek.standby.log_comparison import Gap
 from odradek.storage.errors import UnexpectedOffset
 from odradek.storage.log.log import Log
-from odradek.storage.tiered.store import StoreError, StoreUnavailable
+from odradek.storage.tiered.reading.log_parts import RemotePart, part_at
+from odradek.storage.tiered.store import SegmentStore, StoreError, StoreUnavailable
 
 if TYPE_CHECKING:
     from odradek.broker.tiering.tiered_storage import TieredStorage
@@ -41,39 +42,46 @@ async def has_records_in(parts: StandbyParts, partition: Partition, gap: Gap) ->
     offset = max(gap.first_offset, held.log_start_offset)
     batch = None
     while batch is None and offset < min(held.local_log_start_offset, gap.end_offset):
-        batch, offset = await _search_remote_segment(parts, partition, offset)
+        batch, offset = await _search_remote_part(parts, partition, offset)
     if batch is None and offset < gap.end_offset:
         batch = first_local_batch(held, offset)
     return batch is not None and batch.base_offset < gap.end_offset
 
 
-def remote_segment_at(parts: StandbyParts, partition: Partition, offset: int) -> tuple[TieredStorage, RemoteSegment]:
-    """Raises StoreUnavailable if this broker knows no remote segment with `offset`."""
+def remote_part_at(parts: StandbyParts, partition: Partition, offset: int) -> tuple[TieredStorage, RemotePart]:
+    """The remote segment with `offset`. If the log was truncated inside it, its records from `upper_bound` on are not the log's.
+
+    Raises:
+        StoreUnavailable: this broker knows no such segment.
+    """
     tiered = parts.tiered()
     remote_log = None if tiered is None else tiered.remote_log(partition.topic_id, partition.index)
-    segment = None if remote_log is None else remote_log.segment_at(partition.log.leader_epochs.epoch_for_offset(offset), offset)
-    if tiered is None or segment is None:
+    part = None if remote_log is None else part_at(remote_log, partition.log.leader_epochs, offset)
+    if tiered is None or part is None:
         raise StoreUnavailable(f"no remote segment with offset {offset} is known yet")
-    return tiered, segment
+    return tiered, part
 
 
-async def _search_remote_segment(parts: StandbyParts, partition: Partition, offset: int) -> tuple[BatchHeader | None, int]:
-    """The first batch from `offset` on in the remote segment with that offset, and the offset after the segment."""
-    tiered, segment = remote_segment_at(parts, partition, offset)
+async def _search_remote_part(parts: StandbyParts, partition: Partition, offset: int) -> tuple[BatchHeader | None, int]:
+    """The log's first batch from `offset` on in the remote segment with that offset, and the offset at which to continue."""
+    tiered, part = remote_part_at(parts, partition, offset)
+    batch, _ = await tiered.parts.in_thread(find_remote_batch, tiered.store, part.segment, offset)
+    is_of_log = batch is not None and batch.base_offset < part.upper_bound
+    return batch if is_of_log else None, part.upper_bound
 
-    def search() -> BatchHeader | None:
-        start = 0
-        while start < segment.size:
-            data = b"".join(tiered.store.stream(segment, start, start + READ_BYTES_MAX))
-            position = 0
-            while position + HEADER_SIZE <= len(data):
-                batch = parse_header(data, position)
-                if batch.last_offset() >= offset:
-                    return batch
-                position += max(batch.size, HEADER_SIZE)
-            if position == 0:
-                raise CorruptRecords(f"the remote segment with offset {offset} ends in an incomplete batch")
-            start += position
-        return None
 
-    return await tiered.parts.in_thread(search), segment.end_offset + 1
+def find_remote_batch(store: SegmentStore, segment: RemoteSegment, offset: int) -> tuple[BatchHeader | None, int]:
+    """The first batch that ends at or after `offset` and its position, or None and the segment's size. Blocks on the store."""
+    start = 0
+    while start < segment.size:
+        data = b"".join(store.stream(segment, start, start + READ_BYTES_MAX))
+        position = 0
+        while position + HEADER_SIZE <= len(data):
+            batch = parse_header(data, position)
+            if batch.last_offset() >= offset:
+                return batch, start + position
+            position += max(batch.size, HEADER_SIZE)
+        if position == 0:
+            raise CorruptRecords(f"the remote segment with offset {offset} ends in an incomplete batch")
+        start += position
+    return None, segment.size

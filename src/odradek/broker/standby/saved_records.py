@@ -1,7 +1,7 @@
 """Saves the records that a cluster is about to truncate because its primary, or the point of its promotion, does not have them.
 
 Each range is one segment file, `divergent/TOPIC-PARTITION/END.EPOCH.TOPIC_ID/FIRST.log` in the replica's log directory. Nothing deletes it.
-A segment that is only in the remote store is saved whole, so its first records can be common to both clusters.
+A segment that is only in the remote store is saved from its start, so its first records can be common to both clusters.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Final
 from odradek.base.errors import CorruptRecords, StorageFailure
 from odradek.base.identifiers import uuid_to_text
 from odradek.broker.replicas.partition import Partition
-from odradek.broker.standby.batch_lookup import READ_BYTES_MAX, remote_segment_at
+from odradek.broker.standby.batch_lookup import READ_BYTES_MAX, find_remote_batch, remote_part_at
 from odradek.broker.standby.parts import StandbyParts
 from odradek.protocol.standby import SavedRecords
 from odradek.storage.errors import MovedToRemote, NoRoom, OffsetOutOfRange
@@ -40,7 +40,7 @@ async def save_from(parts: StandbyParts, partition: Partition, first_offset: int
     held.write_staged()
     first_offset = max(first_offset, held.log_start_offset)
     while first_offset < held.local_log_start_offset:
-        first_offset = await _save_remote_segment(parts, partition, first_offset)
+        first_offset = await _save_remote_part(parts, partition, first_offset)
     end_offset = held.log_end_offset
     if first_offset < end_offset:
         await _save(parts, partition, first_offset, end_offset, _local_pieces(parts, held, first_offset, end_offset))
@@ -71,16 +71,19 @@ def save_blocking(filesystem: FileSystem, partition: Partition, first_offset: in
     _log_saved(partition, first_offset, end_offset, path)
 
 
-async def _save_remote_segment(parts: StandbyParts, partition: Partition, offset: int) -> int:
-    """Save the whole remote segment that has `offset`, and return the offset after it."""
-    tiered, segment = remote_segment_at(parts, partition, offset)
+async def _save_remote_part(parts: StandbyParts, partition: Partition, offset: int) -> int:
+    """Save the remote segment that has `offset` as far as it belongs to the log, and return the offset at which to continue."""
+    tiered, (segment, end_offset) = remote_part_at(parts, partition, offset)
+    size = segment.size
+    if end_offset <= segment.end_offset:
+        _, size = await tiered.parts.in_thread(find_remote_batch, tiered.store, segment, end_offset)
 
     def read(start: int) -> bytes:
-        return b"".join(tiered.store.stream(segment, start, start + READ_BYTES_MAX))
+        return b"".join(tiered.store.stream(segment, start, min(size, start + READ_BYTES_MAX)))
 
-    pieces = (await tiered.parts.in_thread(read, start) for start in range(0, segment.size, READ_BYTES_MAX))
-    await _save(parts, partition, segment.start_offset, segment.end_offset + 1, pieces)
-    return segment.end_offset + 1
+    pieces = (await tiered.parts.in_thread(read, start) for start in range(0, size, READ_BYTES_MAX))
+    await _save(parts, partition, segment.start_offset, end_offset, pieces)
+    return end_offset
 
 
 async def _local_pieces(parts: StandbyParts, held: Log, offset: int, end_offset: int) -> AsyncIterator[bytes]:
