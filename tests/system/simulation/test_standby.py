@@ -4,10 +4,16 @@ import pytest
 
 from tests.sampling import random_seed
 from tests.simulator.standby.incidents import Incident
-from tests.simulator.standby.simulation import StandbyPlan, Switch, simulate_standby
+from tests.simulator.standby.simulation import StandbyPlan, Switch, drawn_plan, simulate_standby
 from tests.system.simulation.planted_standby_bugs import BROKEN_BY
 
 PLANTED_SEEDS_MAX = 12
+FORMERLY_FAILING_SEEDS = (
+    # One remote read took a whole response, so the standby never caught up with a tiered primary.
+    581230199,
+    # A rejoin saved the records of an earlier history from a remote segment, instead of the log's.
+    581230337,
+)
 
 
 @pytest.mark.parametrize("switch", list(Switch))
@@ -40,6 +46,14 @@ def test_scenario_reaches_each_event(event, plan):
 @pytest.mark.parametrize("number", range(2))
 def test_standby_keeps_its_guarantees_for_any_seed(number):
     outcome = simulate_standby(random_seed() + number)
+
+    assert outcome.failure is None, outcome.scenario()
+
+
+@pytest.mark.sampled(one_in=3)
+@pytest.mark.parametrize("seed", FORMERLY_FAILING_SEEDS)
+def test_formerly_failing_seed_passes(seed):
+    outcome = simulate_standby(seed, drawn_plan(seed, seconds=4))
 
     assert outcome.failure is None, outcome.scenario()
 

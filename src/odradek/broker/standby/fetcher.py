@@ -30,6 +30,10 @@ from odradek.standby.snapshot import PartitionKey
 RESPONSE_BYTES_MAX: Final = 16 << 20
 # A slow link gets smaller responses, down to this size, so that they arrive within the timeout.
 RESPONSE_BYTES_MIN: Final = 256 << 10
+# The primary reserves a partition's whole limit for a remote read, however small the segment is, and that space is lost to the other
+# partitions. So the limit starts at this size, and is then a multiple of what the partition has last received.
+PARTITION_BYTES_MIN: Final = 1 << 20
+PARTITION_BYTES_FACTOR: Final = 4
 # As for a follower. Each empty response costs the primary a request.
 WAIT_MS: Final = 500
 TIMEOUT_S: Final = 15.0
@@ -137,13 +141,14 @@ class PrimaryFetcher:
         )
 
     def _fetch_of(self, key: PartitionKey) -> FetchPartition:
-        _, leader_epoch, (offset, last_epoch) = self._sent[key]
+        copy, leader_epoch, (offset, last_epoch) = self._sent[key]
+        wanted_bytes = max(PARTITION_BYTES_MIN, PARTITION_BYTES_FACTOR * copy.last_fetched_bytes)
         return FetchPartition(
             partition=key[1],
             current_leader_epoch=leader_epoch,
             fetch_offset=offset,
             last_fetched_epoch=last_epoch,
-            partition_max_bytes=RESPONSE_BYTES_MAX,
+            partition_max_bytes=min(RESPONSE_BYTES_MAX, wanted_bytes),
         )
 
     async def _fetch(self, request: FetchRequest) -> int | None:
@@ -188,6 +193,8 @@ class PrimaryFetcher:
         if not copy.is_active or copy.position != position:
             return
         copy.error = ""
+        if result.records:
+            copy.last_fetched_bytes = len(result.records)
         try:
             if copy.partition.log.is_half_cut:
                 copy.partition.log.finish_cut()

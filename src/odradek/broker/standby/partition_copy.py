@@ -56,6 +56,7 @@ class PartitionCopy:
         self._condition = UNVERIFIED
         self._error = ""
         self.is_stopped = False
+        self.last_fetched_bytes = 0
         # The primary's log start offset, if that is past this log's end.
         self._resume_offset = 0
         self.is_compared = False
