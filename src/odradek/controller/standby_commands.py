@@ -21,6 +21,7 @@ from odradek.metadata import standby_state as stored
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.record_codec import MetadataRecord
 from odradek.metadata.restore_generation import generation_of
+from odradek.metadata.standby_gaps import gap_records
 from odradek.metadata.standby_offsets import (
     Lease,
     later_point,
@@ -94,6 +95,7 @@ class StandbyCommands:
             standby.RESUME: self._resume,
             standby.ANNOUNCE: self._announce,
             standby.REPORT: self._report,
+            standby.STORE_GAPS: self._store_gaps,
             standby.CLAIM_BACKUP: self._claim_backup,
             standby.RENEW_BACKUP: self._renew_backup,
             standby.FORGET_BACKUP: lambda command: backup_commands.forget(self.image, command, self.now_ms),
@@ -337,6 +339,10 @@ class StandbyCommands:
 
     def _report(self, command: Json) -> list[MetadataRecord]:
         return [*trouble_records(self.image, self._sender(command), str(command["trouble"]), self.now_ms)]
+
+    def _store_gaps(self, command: Json) -> list[MetadataRecord]:
+        """A standby may have copied those logs again since the command was sent. If not, their replicas still report the gaps."""
+        return [] if self._state.role == stored.STANDBY else [*gap_records(self.image, command["gaps"])]
 
     def _stop(self, command: Json) -> list[MetadataRecord]:
         """Stop the writes for a planned switch, or, if the command has a generation, because the standby was promoted."""

@@ -83,6 +83,8 @@ RESUME: Final = "resume"
 ANNOUNCE: Final = "announce"
 REPORT: Final = "report"
 SYNC: Final = "sync"
+# The command of a primary's broker that has accepted `gaps` in its logs (`metadata/standby_gaps.py`).
+STORE_GAPS: Final = "store_gaps"
 # Commands of a backup service.
 CLAIM_BACKUP: Final = "claim_backup"
 RENEW_BACKUP: Final = "renew_backup"

@@ -32,6 +32,7 @@ from odradek.standby import followed_metadata, foreign_records, rejoin, trimming
 from odradek.standby.candidates import Candidate, Candidates
 from odradek.standby.followed_metadata import OwnCluster
 from odradek.standby.later_point import LaterCandidates
+from odradek.standby.log_comparison import stored_gaps
 from odradek.standby.point_differences import PointDifferences
 from odradek.standby.progress import AHEAD, COPYING, FOREIGN, LOST, BrokerSettings, Progress
 from odradek.standby.snapshot import PartitionKey, Snapshot, copied_partitions, copied_topics, partition_names
@@ -194,7 +195,8 @@ class Follower:
             return self._records_after_saving(image, state, progress)
         if lost := progress.keys_in(LOST):
             return self._starting_again(image, lost)
-        if progress.with_gaps and (with_gaps := progress.with_gaps.difference(rejoin.being_cleared(image))):
+        with_gaps = progress.with_gaps.union(gap.key for gap in stored_gaps(image))
+        if with_gaps and (with_gaps := with_gaps.difference(rejoin.being_cleared(image))):
             return self._starting_again(image, sorted(with_gaps))
         if state.must_clear:
             self._candidates.clear()

@@ -14,6 +14,8 @@ from enum import Enum
 from typing import Any, NamedTuple
 
 from odradek.base.identifiers import Uuid
+from odradek.metadata.image import MetadataImage
+from odradek.metadata.standby_gaps import gap_rows
 from odradek.metadata.standby_offsets import PartitionPoint
 from odradek.records.header import BatchHeader
 
@@ -38,6 +40,11 @@ def encode_gaps(gaps: Iterable[Gap]) -> list[list[object]]:
 
 def decode_gaps(rows: Iterable[list[Any]]) -> frozenset[Gap]:
     return frozenset(Gap(Uuid(bytes.fromhex(topic_id)), *map(int, numbers)) for topic_id, *numbers in rows)
+
+
+def stored_gaps(image: MetadataImage) -> frozenset[Gap]:
+    """The gaps that this cluster's brokers have accepted while it was a primary."""
+    return decode_gaps(gap_rows(image))
 
 
 def without_gaps(point: PartitionPoint, gaps: Iterable[Gap]) -> PartitionPoint:

@@ -7,12 +7,13 @@ stores a key and starts a new leader epoch, and removes the key once all replica
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 
 from odradek.config.resource_type import ResourceType
 from odradek.controller.new_history import leader_epoch_record
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.record_codec import MetadataRecord
+from odradek.metadata.standby_gaps import gap_removal_records
 from odradek.metadata.standby_offsets import has_same_replicas, point_of
 from odradek.metadata.standby_state import CLEARING, clearing_key, standby_state, standby_values, value_record
 from odradek.metadata.topics import TopicImage
@@ -80,9 +81,9 @@ def _shrinking_records(image: MetadataImage, topic: TopicImage, partitions_count
     return records + clearing_records(image, [(topic.id, index) for index in range(partitions_count)])
 
 
-def clearing_records(image: MetadataImage, keys: Iterable[PartitionKey]) -> list[MetadataRecord]:
+def clearing_records(image: MetadataImage, keys: Sequence[PartitionKey]) -> list[MetadataRecord]:
     """The new leader epoch keeps a replica that has emptied its log from fetching from one that has not."""
-    records: list[MetadataRecord] = []
+    records: list[MetadataRecord] = [*gap_removal_records(image, keys)]
     for topic_id, index in keys:
         topic = image.topics.by_id[topic_id]
         records.append(value_record(clearing_key(topic_id, index), ""))

@@ -7,6 +7,7 @@ import pytest
 from odradek.broker.standby.accepted_gaps import MARKER
 from odradek.broker.tiering.tiered_storage import TieredStorage
 from odradek.client.admin.core.topic_calls import NewTopic
+from odradek.standby.log_comparison import stored_gaps
 from tests.broker.standby.pair import ORDERS, Pair, numbered, promote, restart, values_in, write
 from tests.broker.standby.test_following import TIERED
 from tests.simulator.machine.disk import CrashKind
@@ -111,6 +112,81 @@ def test_gap_is_found_after_another_replica_has_become_the_leader():
         await pair.west.start()
 
         await check_halt_and_rejoin(pair)
+
+    pair.run(scenario)
+
+
+async def accept_gap_and_move_the_log(pair):
+    """The only replica loses a segment. Broker 2 then copies that log, and broker 1 deletes it with its marker."""
+    first = pair.east.nodes[0]
+    await lose_segments([first], 1)
+    await first.start()
+    await values_in(pair.east)
+    assert has_marked_gap(first)
+    async with pair.east.admin() as admin:
+        (await admin.reassign_replicas({ORDERS: [2]})).all()
+    while has_marked_gap(first):
+        await asyncio.sleep(1)
+
+
+def has_marked_gap(node):
+    filesystem, path = node.disk.mount(), f"/data/orders-0/{MARKER}"
+    return filesystem.exists(path) and filesystem.size(path) > 0
+
+
+def test_gap_is_found_without_the_replica_that_accepted_it():
+    pair = Pair((3, 1))
+
+    async def scenario():
+        await pair.start(orders=NewTopic(assignments=[[1]], settings=SMALL_SEGMENTS))
+        await write_values(pair)
+        await pair.west.stop()
+        await accept_gap_and_move_the_log(pair)
+        await pair.west.start()
+
+        await check_halt_and_rejoin(pair)
+
+    pair.run(scenario)
+
+
+def test_former_primary_copies_a_log_again_without_the_replica_that_accepted_its_gap():
+    pair = Pair((3, 1))
+
+    async def scenario():
+        await pair.start(orders=NewTopic(assignments=[[1]], settings=SMALL_SEGMENTS))
+        await write_values(pair)
+        pair.separate()
+        await accept_gap_and_move_the_log(pair)
+        await promote(pair.west, force=True)
+        pair.connect()
+
+        await pair.east.follow(pair.west)
+        await pair.east.catch_up()
+
+        assert await values_in(pair.east) == VALUES
+        assert not stored_gaps(pair.east.image)
+
+    pair.run(scenario)
+
+
+@pytest.mark.parametrize("kind", [CrashKind.PROCESS, CrashKind.POWER])
+def test_crash_right_after_a_compaction_leaves_no_gap(kind):
+    pair = Pair()
+    settings = {**SMALL_SEGMENTS, "cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.01"}
+
+    async def scenario():
+        await pair.start(orders=NewTopic(1, settings=settings))
+        async with pair.east.producer() as producer:
+            # The cleaner keeps the full segments apart, and removes the records at their ends.
+            for number, value in enumerate(VALUES):
+                await producer.send(ORDERS.topic, value, key=value if number % 13 < 9 else "replaced")
+        while not any("east" in line for line in pair.logged("compacted log partition=orders-0")):
+            await asyncio.sleep(0.001)
+        await pair.east.nodes[0].crash(kind)
+        await pair.east.start()
+
+        assert "a12" not in await values_in(pair.east)
+        assert not has_marked_gap(pair.east.nodes[0])
 
     pair.run(scenario)
 

@@ -2,6 +2,7 @@
 
 A power loss can drop the end of one segment and keep the next. Suppose the primary loses the offsets 30 to 40 in that way, and its standby
 has all records up to 42. A marker file in the log's directory then has the line `30 41`, until the log is emptied.
+The broker also stores the gap in the metadata, because the other replicas copy it without a marker (`metadata/standby_gaps.py`).
 
 The snapshots name that gap, so the standby halts (`standby/log_comparison.py`). If the standby has taken over instead, the rejoin copies
 the marked log again. Otherwise a failback would lose those records.
@@ -9,25 +10,31 @@ the marked log again. Otherwise a failback would lose those records.
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 from functools import partial
 from itertools import pairwise
-from typing import Final, final
+from typing import Final, cast, final
 
 from odradek.base.errors import CorruptRecords, StorageFailure
 from odradek.base.identifiers import Uuid
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.standby.batch_lookup import LOG_ERRORS, first_local_batch, has_records_in
-from odradek.broker.standby.parts import StandbyParts, reason_of
+from odradek.broker.standby.parts import CALL_ERRORS, StandbyParts, reason_of
 from odradek.metadata.partition_registration import NO_LEADER
-from odradek.standby.log_comparison import Gap
+from odradek.metadata.standby_gaps import GAPS_PER_COMMAND_MAX, has_partition
+from odradek.metadata.standby_state import STANDBY, standby_state
+from odradek.protocol import standby
+from odradek.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsResponse
+from odradek.standby.log_comparison import Gap, encode_gaps, stored_gaps
 from odradek.storage.log.log import Log
 
 log = logging.getLogger("odradek.broker.standby")
 
 MARKER: Final = "odradek-accepted-gap"
+STORE_RETRY_S: Final = 0.5
 
 # The first offset and the exclusive end offset of a gap.
 _Range = tuple[int, int]
@@ -44,6 +51,11 @@ class AcceptedGaps:
         self._confirmed: dict[Gap, tuple[int, bool]] = {}
         # The partitions and offsets of the gaps that have records here. If retention or compaction removes those, that is no loss.
         self._filled: set[tuple[Uuid, int, int, int]] = set()
+        self._storing: asyncio.Task[None] | None = None
+
+    def close(self) -> None:
+        if self._storing is not None:
+            self._storing.cancel()
 
     @property
     def copies(self) -> list[Partition]:
@@ -53,13 +65,33 @@ class AcceptedGaps:
 
     @property
     def marked(self) -> frozenset[Gap]:
-        """The gaps that this broker has accepted. Another broker may lead those partitions now."""
+        """The gaps that this broker has accepted, and those in the metadata. Another broker may lead those partitions now."""
         self._forget_removed()
-        return frozenset(
-            Gap(marked.topic_id, marked.index, first, end, marked.log.leader_epochs.epoch_for_offset(first - 1))
-            for marked, ranges in self._marked.items()
-            for first, end in ranges
-        )
+        return stored_gaps(self._parts.image).union(*map(self._gaps_of, self._marked))
+
+    def _gaps_of(self, partition: Partition) -> list[Gap]:
+        epoch_for_offset = partition.log.leader_epochs.epoch_for_offset
+        return [Gap(partition.topic_id, partition.index, first, end, epoch_for_offset(first - 1)) for first, end in self._marked[partition]]
+
+    def _unstored(self) -> list[Gap]:
+        """The accepted gaps that the metadata lacks. A log with a `hole_offset` may still get its records from another replica."""
+        image = self._parts.image
+        if standby_state(image).role == STANDBY:
+            return []
+        self._forget_removed()
+        known = {gap[:4] for gap in stored_gaps(image)}
+        accepted = [gap for marked in self._marked if marked.log.hole_offset is None for gap in self._gaps_of(marked)]
+        return sorted(gap for gap in accepted if gap[:4] not in known and has_partition(image, *gap.key))
+
+    async def _store(self) -> None:
+        while gaps := self._unstored():
+            request = standby.command_request({"op": standby.STORE_GAPS, "gaps": encode_gaps(gaps[:GAPS_PER_COMMAND_MAX])})
+            try:
+                response = await self._parts.link.decide(request, request.VERSION_MAX)
+                await self._parts.wait_for_metadata(standby.command_offset(cast(IncrementalAlterConfigsResponse, response)))
+            except CALL_ERRORS as error:
+                log.debug("the gaps in the logs were not stored yet", extra={"reason": reason_of(error)})
+                await asyncio.sleep(STORE_RETRY_S)
 
     def _forget_removed(self) -> None:
         by_id = self._parts.partitions.by_id
@@ -85,6 +117,12 @@ class AcceptedGaps:
 
     def before_registration(self, partition: Partition, leader_id: int) -> None:
         """Only a leader of a primary keeps a gap. Any other replica truncates its log there."""
+        self._update_marker(partition, leader_id)
+        if self._marked.get(partition) and (self._storing is None or self._storing.done()):
+            # The task starts after the registration, which has then settled the gap.
+            self._storing = self._parts.tasks.keep(self._store, name="standby")
+
+    def _update_marker(self, partition: Partition, leader_id: int) -> None:
         filesystem, hole_offset = self._parts.logs.filesystem, partition.log.hole_offset
         try:
             if partition.registration is None and filesystem.exists(_path_of(partition)):

@@ -120,6 +120,7 @@ class StandbyService:
     def close(self) -> None:
         self._is_closed = True
         self.copies.stop()
+        self.copies.roles.gaps.close()
         for task in (self._copying, self._watching, self._driving, self._keeping_link, self._reporting):
             if task is not None:
                 task.cancel()
