@@ -27,6 +27,10 @@ class Process:
         return self.log.read_bytes()[self._log_start :].decode(errors="replace")
 
     @property
+    def process_id(self):
+        return self._process.pid
+
+    @property
     def is_running(self):
         return self._process.poll() is None
 

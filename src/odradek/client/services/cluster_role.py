@@ -36,6 +36,11 @@ def has_standby(status: StandbyStatus | None) -> bool:
     return status is not None and bool(status.standbys)
 
 
+def has_standby_or_backup(status: StandbyStatus | None) -> bool:
+    """Whether a disaster would return the cluster to a point that is a few seconds old."""
+    return has_standby(status) or (status is not None and bool(status.backups))
+
+
 def is_lossless_between(status: StandbyStatus | None, earlier_epoch: int, later_epoch: int) -> bool:
     """Whether only planned switches lie between two leader epochs. An outdated status cannot vouch for a later history."""
     if status is None or not status.was_planned:

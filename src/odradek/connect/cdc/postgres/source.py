@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, TypeVar, final
 from odradek.base.errors import Misuse, SettingError
 from odradek.base.install_hint import install_command
 from odradek.base.json_value import JsonObject
-from odradek.client.services.cluster_role import has_standby
+from odradek.client.services.cluster_role import has_standby_or_backup
 from odradek.connect.cdc.common.gaps import HISTORY, Gap
 from odradek.connect.cdc.common.incremental import IncrementalSnapshot
 from odradek.connect.cdc.common.notifications import INITIAL, notify
@@ -372,7 +372,7 @@ class PostgresChanges(CdcSource[ChangesSettings]):
     async def on_stored(self, offsets: Sequence[tuple[SourcePartition, SourceOffset]]) -> None:
         """Advance the slot past the changes that are stored in Kafka."""
         if offsets and offsets[-1][1].get(_EPOCH) == self._marks[_EPOCH]:
-            self._has_standby = self.standby_status is not None and has_standby(await self.standby_status())
+            self._has_standby = self.standby_status is not None and has_standby_or_backup(await self.standby_status())
             # The next offset catches up after an outage.
             with suppress(RetriableError):
                 await self._in_thread(partial(self._advance, resume_lsn(offsets[-1][1])))

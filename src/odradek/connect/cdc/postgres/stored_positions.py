@@ -2,7 +2,7 @@
 
 PostgreSQL cannot send changes again once their position is confirmed, and the promotion of a Kafka standby returns to offsets that are a
 few seconds old. So while the cluster has a standby, a stored position is confirmed only after a delay. The delay is fixed, so that a
-standby that is slow or lost cannot fill the database's disk.
+standby that is slow or lost cannot fill the database's disk. A continuous backup counts as a standby here.
 """
 
 from __future__ import annotations
