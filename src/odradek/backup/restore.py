@@ -33,7 +33,9 @@ from odradek.storage.directories.meta_properties import MetaProperties, read_met
 from odradek.storage.directories.restore_marker import RESTORE_MARKER, mark_downloading, unfinished_token, unmark
 from odradek.storage.files.filesystem import FileSystem
 
-CHECKPOINT_BYTES: Final = 1 << 30
+# An interruption repeats at most this much. A checkpoint flushes every log, so more logs make it rarer.
+CHECKPOINT_BYTES: Final = 256 << 20
+LOGS_PER_CHECKPOINT_STEP: Final = 1_000
 # For all nodes together. A shell often allows only 256 descriptors.
 OPEN_FILES_MAX: Final = 160
 # No connection to this address succeeds. The voter replaces it with its own when it starts.
@@ -138,13 +140,14 @@ class Restore:
         }
         offsets = {key: held.log_end_offset for key, held in shortest.items()}
         done_bytes = checkpointed_bytes = sum(segment.size for held in shortest.values() for segment in held.segments)
+        interval_bytes = CHECKPOINT_BYTES * (1 + len(holders) // LOGS_PER_CHECKPOINT_STEP)
         on_progress(done_bytes)
         for key, batches in read_batches(self._reader, self._state, offsets, self._threads, self._sleep):
             for target in holders[key]:
                 target.append(key, batches)
             done_bytes += len(batches)
             on_progress(done_bytes)
-            if done_bytes - checkpointed_bytes >= CHECKPOINT_BYTES:
+            if done_bytes - checkpointed_bytes >= interval_bytes:
                 checkpointed_bytes = done_bytes
                 for target in targets:
                     target.checkpoint()

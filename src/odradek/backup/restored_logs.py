@@ -1,7 +1,7 @@
 """Writes a point's batches into the log directories of one stopped node, as a follower would append them.
 
-The log itself builds the indexes, the leader epochs and the producer state. After an interruption it is recovered as after a crash. If
-`orders-0` then ends at offset 40 of the point's 100, the restore continues at 40.
+The log itself builds the indexes, the leader epochs and the producer state. After an interruption it is recovered as after a crash.
+If the last checkpoint had `orders-0` at offset 40 of the point's 100, the restore continues at 40.
 """
 
 from __future__ import annotations
@@ -30,6 +30,7 @@ from odradek.storage.directories.checkpoints import Checkpoint
 from odradek.storage.directories.clean_shutdown import read_broker_epoch
 from odradek.storage.directories.log_directories import LogDirectories
 from odradek.storage.files.filesystem import FileSystem
+from odradek.storage.files.truncated_file import TRUNCATED_SUFFIX
 from odradek.storage.log.log import Log
 
 
@@ -60,37 +61,56 @@ class RestoredLogs:
     def __init__(self, node: NodeDirectories, topics: Topics, clock: Clock, rng: random.Random, open_files_max: int) -> None:
         self.node = node
         self._topics = topics
+        # With the metadata directory, this would reject logs that have no metadata log yet.
         self._directories = LogDirectories.open(
-            node.filesystem,
-            node.log_paths,
-            clock,
-            rng,
-            node_id=node.node_id,
-            metadata_path=node.metadata_path,
-            open_files_max=open_files_max,
+            node.filesystem, node.log_paths, clock, rng, node_id=node.node_id, open_files_max=open_files_max
         )
         self.logs: dict[PartitionKey, Log] = {}
 
     def open(self, image: MetadataImage) -> None:
         """Recover the logs of an earlier attempt, and create the others."""
         configuration_of = cache(partial(_log_configuration, image))
+        durable_offsets = self._remove_logs_without_progress()
         self._directories.open_existing(configuration_of)
         for topic_id, index in replicas_on(image, self.node.node_id):
             topic = self._topics[topic_id]
-            partition = TopicPartition(topic.name, index)
+            partition, start_offset = TopicPartition(topic.name, index), topic.partitions[index].start
             held = self._directories.get(partition)
             if held is None:
                 held = self._directories.open_again(partition)
             if held is None:
                 held = self._directories.create(partition, topic_id, configuration_of(topic.name))
-            held.assign_topic_id(topic_id)
-            if held.hole_offset is not None or held.damage:
-                # A power loss has left a gap, which nothing else would fill.
-                held.truncate_fully_and_start_at(topic.partitions[index].start)
-                held.hole_offset = None
-            if held.log_end_offset < topic.partitions[index].start:
-                held.truncate_fully_and_start_at(topic.partitions[index].start)
+            else:
+                self._return_to(held, durable_offsets[partition], start_offset)
+            if held.log_end_offset < start_offset:
+                held.truncate_fully_and_start_at(start_offset)
             self.logs[topic_id, index] = held
+
+    def _remove_logs_without_progress(self) -> dict[TopicPartition, int]:
+        """Return the offsets of the last checkpoint. A log that it lacks may even have lost its topic id."""
+        points_by_name = {topic.name: topic.partitions for topic in self._topics.values()}
+        durable_offsets: dict[TopicPartition, int] = {}
+        for directory in self._directories.directories:
+            durable_offsets |= directory.high_watermarks()
+            for name, partition in directory.log_names():
+                points = points_by_name.get(partition.topic)
+                if points is not None and durable_offsets.get(partition, 0) <= points[partition.partition].start:
+                    self.node.filesystem.remove_tree(f"{directory.path}/{name}")
+            self.node.filesystem.fsync_directory(directory.path)
+        return durable_offsets
+
+    def _return_to(self, held: Log, durable_offset: int, start_offset: int) -> None:
+        """Discard what was written after the last checkpoint. A power loss can leave gaps there that look like the cleaner's."""
+        held.truncate_to(durable_offset)
+        has_gap = held.log_start_offset > start_offset or (held.hole_offset is not None and held.hole_offset < held.log_end_offset)
+        if has_gap or held.damage:
+            held.truncate_fully_and_start_at(start_offset)
+        held.hole_offset = None
+        held.advance_high_watermark(held.log_end_offset)
+        # The node would report the batches that recovery has saved, although they are downloaded again.
+        for name in self.node.filesystem.list_names(held.directory):
+            if name.endswith(TRUNCATED_SUFFIX):
+                self.node.filesystem.unlink(f"{held.directory}/{name}")
 
     def append(self, key: PartitionKey, batches: bytes) -> None:
         """Skip the batches that this replica already has. Another node of the machine may have lost more in the interruption."""
@@ -102,11 +122,11 @@ class RestoredLogs:
             held.advance_high_watermark(held.log_end_offset)
 
     def checkpoint(self) -> None:
-        """Make the full segments durable, so that a later attempt need not scan them."""
-        for held in self._directories.logs_to_flush():
-            held.flush(held.segments.active.base_offset)
-        self._directories.checkpoints.write(Checkpoint.LOG_STARTS)
-        self._directories.checkpoints.write(Checkpoint.RECOVERY_POINTS)
+        """Make the logs durable. The checkpoint of the high watermarks then has the offsets at which a later attempt continues."""
+        for held in self.logs.values():
+            held.flush()
+        for checkpoint in (Checkpoint.LOG_STARTS, Checkpoint.RECOVERY_POINTS, Checkpoint.HIGH_WATERMARKS):
+            self._directories.checkpoints.write(checkpoint)
 
     def close(self) -> None:
         """Give every log the offsets of the point, and shut the directories down cleanly."""

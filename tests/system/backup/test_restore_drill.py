@@ -108,7 +108,7 @@ class Drill:
             connection.execute("CREATE TABLE events (id serial PRIMARY KEY)")
             connection.execute("CREATE DATABASE reports")
         server = f"postgresql://{self.database.user}@127.0.0.1:{self.database.port}"
-        platform.run("topic", "create", "payments", "balances", "jobs", "--partitions", 3)
+        platform.run("topic", "create", "payments", "balances", "jobs", "plain.public.events", "--partitions", 3)
         platform.run("config", "alter", "group", "workers", "--set", "share.auto.offset.reset=earliest", "--yes")
         platform.run("follow", f"{server}/postgres", "--name", "shop", "--tables", "orders")
         view = "SELECT shop, sum(amount) AS total FROM shop.orders WHERE status = 'paid' GROUP BY shop"
@@ -173,7 +173,8 @@ class Drill:
         with self.connect() as connection:
             while not stop.wait(0.1):
                 (last_id,) = connection.execute("SELECT max(id) FROM orders").fetchone()
-                values = {"shop": rng.choice(["berlin", "paris", "łódź"]), "amount": rng.randrange(10**6), "id": rng.randint(5, last_id + 5)}
+                shop = rng.choice(["berlin", "paris", "łódź"])
+                values = {"shop": shop, "amount": rng.randrange(10**6), "id": rng.randint(5, last_id + 5)}
                 connection.execute(rng.choice(CHANGES), values)
                 connection.execute("INSERT INTO events DEFAULT VALUES")
 

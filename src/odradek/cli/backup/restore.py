@@ -33,8 +33,8 @@ from odradek.base.clock import SystemClock
 from odradek.base.errors import StorageFailure
 from odradek.base.units import duration_text, time_text
 from odradek.broker.tiering.stores.bucket import Bucket
-from odradek.cli.backup.bucket_options import add_bucket_arguments, backup_failures, bucket_of
-from odradek.cli.backup.restore_report import Progress, check_space, plan_lines
+from odradek.cli.backup.bucket_options import add_bucket_arguments, backup_failures, bucket_of, folder_of
+from odradek.cli.backup.restore_report import Progress, changed_default_lines, check_space, plan_lines
 from odradek.cli.backup.restore_security import check_security, install_secret
 from odradek.cli.backup.restore_target import ConfiguredNode, Folder, Target, unfinished_plan
 from odradek.cli.backup.restore_topic import add_topic_arguments, check_topic_arguments, restore_topic
@@ -99,6 +99,7 @@ def run(options: argparse.Namespace) -> int:
     if options.topic is not None:
         return restore_topic(options, None if options.at is None else options.at.position.timestamp_ms)
     target = Folder(options) if options.config is None else ConfiguredNode(options)
+    _check_outside_bucket(options.url, target)
     threads = ThreadPoolExecutor(THREADS, "restore")
     try:
         with backup_failures():
@@ -114,6 +115,13 @@ def run(options: argparse.Namespace) -> int:
     finally:
         threads.shutdown(wait=False, cancel_futures=True)
     return ExitCode.DONE
+
+
+def _check_outside_bucket(url: str, target: Target) -> None:
+    folder = folder_of(url)
+    for root in target.roots:
+        if folder is not None and Path(root).resolve().is_relative_to(folder.resolve()):
+            raise CommandFailed(f"{root} is inside the backup's folder", help_line="choose another directory", code=ExitCode.WRONG_USAGE)
 
 
 def _restore(options: argparse.Namespace, target: Target, bucket: Bucket, threads: Executor) -> None:
@@ -137,6 +145,9 @@ def _restore(options: argparse.Namespace, target: Target, bucket: Bucket, thread
     restore = Restore(reader, state, plan, nodes, threads, time.sleep)
     sizes = restore.sizes()
     print("\n".join(plan_lines(state, plan, sum(sizes.values()), clock.now_ms())), flush=True)
+    if isinstance(target, ConfiguredNode):
+        for line in changed_default_lines(state, target.settings):
+            print(line)
     check_space(nodes, restore.image, sizes)
     if not plan.is_rehearsal and options.token is None:
         _check_original_stopped(bucket, histories, point.history, clock.now_ms())

@@ -16,10 +16,15 @@ from odradek.base.name_lists import abbreviated
 from odradek.base.units import bytes_text, duration_text, time_text
 from odradek.cli.output.status_line import status_line
 from odradek.cli.problems import CommandFailed
+from odradek.config.broker.table import BROKER_SETTINGS
+from odradek.config.settings import Settings
+from odradek.config.topic.followed_defaults import followed_defaults
 from odradek.config.topic.remote_rules import has_remote_storage
 from odradek.config.topic.settings import ODRADEK_ICEBERG_ENABLE
 from odradek.metadata.image import MetadataImage
+from odradek.metadata.standby_state import DYNAMIC_DEFAULT, values_under
 from odradek.standby.snapshot import PartitionKey
+from odradek.tables.table_location import OWNER_PROPERTY
 
 TOPICS_SHOWN_MAX: Final = 5
 OLD_POINT_MS: Final = 600_000
@@ -44,10 +49,20 @@ def plan_lines(state: ClusterState, plan: RestorePlan, size_bytes: int, now_ms: 
     elif tables:
         yield (
             f"note: the Iceberg tables of {abbreviated(tables, TOPICS_SHOWN_MAX)} continue once you set their property "
-            f"odradek.owner={plan.cluster_id}/{plan.generation}"
+            f"{OWNER_PROPERTY}={plan.cluster_id}/{plan.generation}"
         )
     if age_ms > OLD_POINT_MS:
         yield "note: after the start, retention deletes what has expired since the point; log.initial.task.delay.ms postpones that"
+
+
+def changed_default_lines(state: ClusterState, settings: Settings) -> Iterator[str]:
+    """A node's own setting replaces one that was static in the original. A shorter retention would delete restored records."""
+    original = state.metadata.configs.of_cluster()
+    dynamic = values_under(state.metadata, DYNAMIC_DEFAULT)
+    unset = followed_defaults(Settings.of(BROKER_SETTINGS, {}))
+    for name, value in followed_defaults(settings).items():
+        if name not in dynamic and value not in (unset[name], original.get(name, value)):
+            yield f"warning: this node has {name}={value}, but the original had {original[name]}"
 
 
 def check_space(nodes: Sequence[NodeDirectories], image: MetadataImage, sizes: Mapping[PartitionKey, int]) -> None:

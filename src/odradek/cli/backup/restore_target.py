@@ -83,9 +83,8 @@ class Folder:
             write_description(self.path, ClusterDescription(plan.cluster_id, len(nodes), controllers, has_joined))
         for node in nodes if has_joined else ():
             directory = Path(node.metadata_path)
-            if not directory.exists() or not any(directory.iterdir()):
-                directory.mkdir(exist_ok=True)
-                mark_downloading(node.filesystem, node.metadata_path, plan.token)
+            directory.mkdir(exist_ok=True)
+            mark_downloading(node.filesystem, node.metadata_path, plan.token)
             Membership(directory, {**replication_properties(len(plan.broker_ids)), NODE_ID.name: str(node.node_id)}).remember()
 
     def finish(self) -> None:
@@ -166,7 +165,7 @@ class ConfiguredNode:
         return [] if is_alone else [f"-c FILE --token {plan.token}"]
 
     def start_hint(self, plan: RestorePlan) -> str:
-        command = f"odradek start -c {shlex.quote(str(self._path))}"
+        command = f"odradek start {shlex.quote(str(self._path))}"
         if not self.other_commands(plan):
             return f"Start it: {command}"
         hint = f"When all nodes are restored, start each: {command}"
