@@ -1,6 +1,7 @@
 """Compares the seven targets of `CREATE SINK` with PostgreSQL, during generated histories of writes, migrations, outages and kills.
 
-Each history is copied into every target. In the end all must be equal, and before that each must be equal or say why not.
+Each history is copied into every target. In the end all must be equal, and before that each must be equal or report why not.
+The targets' owner restores and alters the copies, and then follows the remedies that the sinks report.
 """
 
 import argparse
@@ -27,8 +28,8 @@ def running_targets(kinds=tuple(DESTINATIONS), log=None, node_settings=NODE_SETT
         yield services, {kind: DESTINATIONS[kind](services, stack) for kind in kinds}
 
 
-def play(services, destinations, seeds, incidents=None):
-    played = Round(services, destinations, seeds, incidents, partial(print, flush=True))
+def play(services, destinations, seeds, incidents=None, settle_s=None):
+    played = Round(services, destinations, seeds, incidents, partial(print, flush=True), settle_s)
     try:
         played.run()
     except Exception:
@@ -50,8 +51,9 @@ def main():
     parser.add_argument("--first", type=int, default=random.randrange(1 << 24), help="the first seed; default: a fresh one")
     parser.add_argument("--count", type=int, default=100)
     parser.add_argument("--round", type=int, default=ROUND_HISTORIES, help="the histories that share a database and its sinks")
-    parser.add_argument("--incidents", nargs="+", choices=INCIDENTS, help="default: four for each round")
+    parser.add_argument("--incidents", nargs="+", choices=INCIDENTS, help="default: five for each round")
     parser.add_argument("--targets", nargs="+", choices=DESTINATIONS, default=list(DESTINATIONS))
+    parser.add_argument("--settle", type=float, help="the seconds after which a copy counts as stopped; default: 7 minutes or more")
     parser.add_argument("--log", help="append the servers' output to this file")
     parser.add_argument("--minutes", type=float, default="inf", help="start no round after this time")
     options, started_s = parser.parse_args(), time.monotonic()
@@ -60,9 +62,12 @@ def main():
         for start in range(0, len(seeds), options.round):
             if time.monotonic() - started_s > 60 * options.minutes:
                 break
-            rounds.append(play(services, destinations, seeds[start : start + options.round], options.incidents))
+            rounds.append(play(services, destinations, seeds[start : start + options.round], options.incidents, options.settle))
     count, faulty = sum(len(played.histories) for played in rounds), sum(len(played.faults) for played in rounds)
     print(f"copies: {_summary(sum((played.verdicts for played in rounds), Counter()))}")
+    acts = sum((played.owner.counts for played in rounds), Counter())
+    print(f"owner: {', '.join(f'{act} {times}' for act, times in sorted(acts.items()))}")
+    print(f"a changed copy was RUNNING for at most {max(played.longest_delay_s for played in rounds):.0f} s")
     print(f"{count - faulty} of {count} histories have no fault, after {time.monotonic() - started_s:.0f} s")
     print(f"CPU time: {sum(os.times()[:2]):.0f} s here, and {sum(os.times()[2:4]):.0f} s in the servers")
     return faulty > 0

@@ -7,11 +7,15 @@ import json
 import re
 import sqlite3
 import threading
-from contextlib import closing, contextmanager, suppress
+from collections.abc import Callable
+from contextlib import closing, contextmanager, nullcontext, suppress
+from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 from urllib.parse import urlsplit
 
 import httpx
+import psycopg
 import pymysql
 from pyiceberg.catalog.sql import SqlCatalog
 from pyiceberg.exceptions import NoSuchTableError
@@ -19,6 +23,7 @@ from redis import Redis
 
 from tests.connect import clickhouse_engine
 from tests.connect.scripted_http import Answer, ScriptedServer
+from tests.connect.sinks.statement import late_failures
 from tests.connect.sinks.targets import parsed
 from tests.sql.serving.subscriptions.proxy import running_proxy
 from tests.support.redis_server import RedisServer
@@ -35,6 +40,16 @@ def text_rows(connection, query):
     return [{name: None if data is None else data.decode() for name, data in zip(types, row, strict=True)} for row in values], types
 
 
+class Route(NamedTuple):
+    """A sink's way to a target. The functions return context managers."""
+
+    url: str
+    # The sink cannot reach the server.
+    outage: Callable
+    # Some writes fail late. It takes a `Failures`.
+    late_failures: Callable
+
+
 class Destination:
     """`rows` returns None for a copy that does not exist."""
 
@@ -44,7 +59,6 @@ class Destination:
 
     @contextmanager
     def route(self):
-        """Yields a sink's URL, and a context manager during which the sink cannot reach the server."""
         is_down = threading.Event()
         with running_proxy(lambda: f"tcp://127.0.0.1:{self.port}", lambda: 0 if is_down.is_set() else None) as proxy:
 
@@ -58,41 +72,51 @@ class Destination:
                 finally:
                     is_down.clear()
 
-            yield self.url.format(address=urlsplit(proxy.url).netloc), outage
+            yield Route(self.url.format(address=urlsplit(proxy.url).netloc), outage, partial(self.fail_late, proxy))
 
     def field(self, column):
         return column
 
 
 class Postgres(Destination):
+    fail_late = staticmethod(partial(late_failures.lost_commits, commit=b"COMMIT\0"))
+
     def __init__(self, services, _):
-        self._server, self.port = services.databases["postgres"], services.databases["postgres"].port
+        self.port = services.databases["postgres"].port
         self.url = services.create_database("postgres", DATABASE).replace(f"127.0.0.1:{self.port}", "{address}")
 
+    def connect(self):
+        """The owner's statement timeout is for other users."""
+        url = self.url.format(address=f"127.0.0.1:{self.port}")
+        return psycopg.connect(url, autocommit=True, options="-c statement_timeout=300s")
+
     def rows(self, name):
-        with closing(self._server.connect(DATABASE)) as connection:
-            exists = connection.execute("SELECT to_regclass(%s)", [name]).fetchone()[0]
-            return text_rows(connection, f"SELECT * FROM {name}")[0] if exists else None
+        with self.connect() as connection, suppress(psycopg.errors.UndefinedTable):
+            return text_rows(connection, f"SELECT * FROM {name}")[0]
+        return None
 
     def drop(self, name):
-        with closing(self._server.connect(DATABASE)) as connection:
+        with self.connect() as connection:
             connection.execute(f"DROP TABLE IF EXISTS {name}")
 
 
 class MySql(Destination):
+    fail_late = staticmethod(partial(late_failures.lost_commits, commit=b"\x03COMMIT"))
+
     def __init__(self, services, _):
         self._server, self.port = services.databases["mysql"], services.databases["mysql"].port
         self.url = services.create_database("mysql", DATABASE).replace(f"127.0.0.1:{self.port}", "{address}")
 
-    def _cursor(self):
+    def connect(self, cursor_class=pymysql.cursors.Cursor):
         login = {"host": "127.0.0.1", "port": self.port, "user": self._server.user, "database": DATABASE, "ssl_disabled": True}
+        settings = "SET time_zone = '+00:00' /*M! , max_statement_time = 300 */"
         connection = pymysql.connect(
-            **login, conv=pymysql.converters.encoders, init_command="SET time_zone = '+00:00'", cursorclass=pymysql.cursors.DictCursor
+            **login, autocommit=True, conv=pymysql.converters.encoders, init_command=settings, cursorclass=cursor_class
         )
         return closing(connection)
 
     def rows(self, name):
-        with self._cursor() as connection, suppress(pymysql.ProgrammingError):
+        with self.connect(pymysql.cursors.DictCursor) as connection, suppress(pymysql.ProgrammingError):
             (cursor := connection.cursor()).execute(f"SHOW COLUMNS FROM {name}")
             # The server prints only six digits of a FLOAT.
             columns = [("`" + column["Field"].replace("`", "``") + "`", column["Type"] == "float") for column in cursor]
@@ -102,23 +126,24 @@ class MySql(Destination):
         return None
 
     def drop(self, name):
-        with self._cursor() as connection:
+        with self.connect() as connection:
             connection.cursor().execute(f"DROP TABLE IF EXISTS {name}")
 
 
 class ClickHouse(Destination):
     url = f"clickhouse://{{address}}/{DATABASE}"
+    fail_late = staticmethod(partial(late_failures.forged_responses, forge=late_failures.forge_clickhouse))
 
     def __init__(self, _, stack):
-        self._http = stack.enter_context(
+        self.http = stack.enter_context(
             httpx.Client(base_url=stack.enter_context(clickhouse_engine.clickhouse()), timeout=300, verify=False)
         )
-        self.port = self._http.base_url.port
-        self._http.post("/", content=f"CREATE DATABASE {DATABASE}").raise_for_status()
+        self.port = self.http.base_url.port
+        self.http.post("/", content=f"CREATE DATABASE {DATABASE}").raise_for_status()
 
     def rows(self, name):
         query = f"SELECT * FROM {DATABASE}.{name} SETTINGS output_format_json_quote_denormals = 1 FORMAT JSONEachRow"
-        if (response := self._http.post("/", content=query)).status_code == 404:
+        if (response := self.http.post("/", content=query)).status_code == 404:
             return None
         rows = [parsed(line.decode(errors="surrogateescape")) for line in response.raise_for_status().content.split(b"\n") if line]
         for row in rows:
@@ -128,40 +153,43 @@ class ClickHouse(Destination):
         return rows
 
     def drop(self, name):
-        storages = self._http.post("/", content=f"SHOW TABLES FROM {DATABASE} LIKE '_{name}_{'_' * 12}'").text.split()
+        storages = self.http.post("/", content=f"SHOW TABLES FROM {DATABASE} LIKE '_{name}_{'_' * 12}'").text.split()
         for table in (name, *storages):
-            self._http.post("/", content=f"DROP TABLE IF EXISTS {DATABASE}.{table}").raise_for_status()
+            self.http.post("/", content=f"DROP TABLE IF EXISTS {DATABASE}.{table}").raise_for_status()
 
 
 class Search(Destination):
     url = "opensearch://{address}"
+    fail_late = staticmethod(partial(late_failures.forged_responses, forge=late_failures.forge_search))
     embeds_json = omits_nulls = has_base64 = True
 
     def __init__(self, services, stack):
         (directory := Path(services.directory, "search")).mkdir()
-        self._http = stack.enter_context(httpx.Client(base_url=stack.enter_context(SearchNode(directory)).url, timeout=300, verify=False))
-        self.port = self._http.base_url.port
+        self.http = stack.enter_context(httpx.Client(base_url=stack.enter_context(SearchNode(directory)).url, timeout=300, verify=False))
+        self.port = self.http.base_url.port
 
     def field(self, column):
         return re.sub("^(_.*)", r"\1_", column.replace(".", "_"))
 
     def rows(self, name):
-        self._http.post(f"/{name}/_refresh")
-        response = self._http.get(f"/{name}/_search?size=10000")
+        self.http.post(f"/{name}/_refresh")
+        response = self.http.get(f"/{name}/_search?size=10000")
         return [hit["_source"] for hit in parsed(response.text)["hits"]["hits"]] if response.is_success else None
 
     def drop(self, name):
-        self._http.delete(f"/{name}")
+        self.http.delete(f"/{name}")
 
 
 class RedisHashes(Destination):
     url = "redis://{address}"
+    fail_late = staticmethod(partial(late_failures.lost_commits, commit=b"\r\nEXEC\r\n"))
     omits_nulls = True
 
     def __init__(self, _, stack):
         server = stack.enter_context(RedisServer("--appendonly", "no"))
         self.port = server.port
         self._client = stack.enter_context(Redis.from_url(server.url, decode_responses=True, encoding_errors="surrogateescape"))
+        self.binary_client = stack.enter_context(Redis.from_url(server.url))
 
     def rows(self, name):
         rows = map(self._client.hgetall, self._client.keys(f"{name}:*"))
@@ -175,7 +203,8 @@ class Iceberg(Destination):
     def __init__(self, services, _):
         self._directory = Path(services.directory, "lake")
         self._directory.mkdir()
-        self._catalog = SqlCatalog(
+        self.catalog_file = self._directory / "catalog.db"
+        self.catalog = SqlCatalog(
             "odradek", uri=f"sqlite:///{self._directory}/catalog.db?timeout=300", warehouse=f"file://{self._directory}"
         )
 
@@ -183,24 +212,25 @@ class Iceberg(Destination):
     def route(self):
         @contextmanager
         def outage():
-            with closing(sqlite3.connect(self._directory / "catalog.db", timeout=300, check_same_thread=False)) as connection:
+            with closing(sqlite3.connect(self.catalog_file, timeout=300, check_same_thread=False)) as connection:
                 connection.execute("BEGIN IMMEDIATE")
                 yield
 
-        yield f"iceberg://{self._directory}", outage
+        yield Route(f"iceberg://{self._directory}", outage, nullcontext)
 
     def rows(self, name):
         with suppress(NoSuchTableError, FileNotFoundError):
-            return self._catalog.load_table(("default", name)).scan().to_arrow().to_pylist()
+            return self.catalog.load_table(("default", name)).scan().to_arrow().to_pylist()
         return None
 
     def drop(self, name):
         with suppress(NoSuchTableError):
-            self._catalog.drop_table(("default", name))
+            self.catalog.drop_table(("default", name))
 
 
 class Webhook(Destination):
     url = "http://{address}/changes"
+    fail_late = staticmethod(partial(late_failures.forged_responses, forge=late_failures.forge_webhook))
     embeds_json = omits_nulls = has_base64 = True
 
     def __init__(self, _, stack):

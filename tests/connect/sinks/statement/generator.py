@@ -28,6 +28,9 @@ MIGRATIONS = (
     "change_key", "truncate", "recreate_table", "rename_table",
 )  # fmt: skip
 COLUMNS = 7
+# No migration changes these, so that the owner of a target can copy their constraints and alter them.
+FIXED_COLUMNS = "code int UNIQUE, boss int, email varchar(40) UNIQUE, price numeric(12, 2), CHECK (n < 4)"
+DELETE_ACTIONS = ("NO ACTION", "SET NULL", "CASCADE")
 
 
 def quoted(name):
@@ -35,7 +38,7 @@ def quoted(name):
 
 
 class Generator:
-    """`table` has the columns `key`, tag and n, and the `columns`. Every fifth history has a second table, without a key."""
+    """`table` has the columns `key`, tag and n, the fixed ones and the `columns`. Every fifth history has a second table, without a key."""
 
     def __init__(self, seed):
         self._rng = rng = random.Random(seed)
@@ -45,17 +48,22 @@ class Generator:
         self.columns = {self._name(): kind for kind in (*kinds, rng.choice(list(WIDER)))}
         self.seed, self.table, self.key, self.has_limits = seed, f"items{seed}", "id", False
         self._keyless = f"log{seed}" if seed % 5 == 0 else None
-        self._is_composite, self._is_aggregate = rng.random() < 0.5, rng.random() < 0.3
+        self._is_composite, self.is_aggregate = rng.random() < 0.5, rng.random() < 0.3
+        self._delete_action = rng.choice(DELETE_ACTIONS)
         self.migrations, self.log = [], []
 
     @property
     def tables(self):
         return [self.table, self._keyless] if self._keyless else [self.table]
 
+    def unused_number(self):
+        """Every later row has a greater code, and every earlier one a smaller code."""
+        return next(self._numbers)
+
     def view_query(self, table):
-        if self._is_aggregate:
+        if self.is_aggregate:
             return f"SELECT n, COUNT(*) AS members, AVG({self.key}) AS mean FROM {table} GROUP BY n"
-        return f"SELECT {self.key}, tag, {', '.join(map(quoted, self.columns))} FROM {table} WHERE n <> 0"
+        return f"SELECT {self.key}, tag, code, price, {', '.join(map(quoted, self.columns))} FROM {table} WHERE n <> 0"
 
     def _name(self):
         return self._names.pop() if self._names and self._rng.random() < 0.3 else f"c{next(self._numbers)}"
@@ -72,14 +80,17 @@ class Generator:
 
     def _create(self):
         columns = ", ".join(f"{quoted(name)} {kind}" for name, kind in self.columns.items())
-        return f"CREATE TABLE {self.table} ({self.key} int, tag varchar(40) NOT NULL, n int, {columns}, {self._primary_key()})"
+        keys = f"{self._primary_key()}, FOREIGN KEY (boss) REFERENCES {self.table} (code) ON DELETE {self._delete_action}"
+        return f"CREATE TABLE {self.table} ({self.key} int, tag varchar(40) NOT NULL, n int, {FIXED_COLUMNS}, {columns}, {keys})"
 
     def _insert(self, row_count):
         def row():
-            start = [str(next(self._numbers)), self._rng.choice(KEY_TEXTS), self._rng.choice(("0", "1", "2", "3", "NULL"))]
+            number = str(next(self._numbers))
+            start = [number, self._rng.choice(KEY_TEXTS), self._rng.choice(("0", "1", "2", "3", "NULL"))]
+            start += [number, f"'{number}@example.com'", f"{number}.49"]
             return f"({', '.join([*start, *map(self._value, self.columns.values())])})"
 
-        names = ", ".join([self.key, "tag", "n", *map(quoted, self.columns)])
+        names = ", ".join([self.key, "tag", "n", "code", "email", "price", *map(quoted, self.columns)])
         return f"INSERT INTO {self.table} ({names}) VALUES {', '.join(row() for _ in range(row_count))}"
 
     def setup(self):
@@ -103,12 +114,29 @@ class Generator:
             self._insert(4),
             f"UPDATE {self.table} SET {quoted(name)} = {self._value(kind)}, n = {rng.randrange(4)} WHERE {some()}",
             f"UPDATE {self.table} SET {self.key} = -{self.key} WHERE {some()}",
-            f"DELETE FROM {self.table} WHERE {some()}",
+            self._delete(some()),
+            f"UPDATE {self.table} SET boss = (SELECT max(code) FROM {self.table} WHERE {some()}) WHERE {some()}",
+            self._rotate_emails(some()),
         ]
         if log := self._keyless:
             statements.append(f"INSERT INTO {log} VALUES (1, 'a'), (1, 'a'), ({rng.randrange(3)}, NULL)")
             statements.append(f"DELETE FROM {log} WHERE ctid IN (SELECT ctid FROM {log} WHERE n = {rng.randrange(3)} LIMIT 1)")
         return rng.sample(statements, len(statements))
+
+    def _delete(self, condition):
+        statement = f"DELETE FROM {self.table} WHERE {condition}"
+        if self._delete_action != "NO ACTION":
+            return statement
+        return f"UPDATE {self.table} SET boss = NULL WHERE boss IN (SELECT code FROM {self.table} WHERE {condition}); {statement}"
+
+    def _rotate_emails(self, condition):
+        """Each of these rows gets the unique value of the next one."""
+        first = f"SELECT min(other.email) FROM {self.table} other WHERE other.email LIKE '~%'"
+        following = f"coalesce(({first} AND other.email > {self.table}.email), ({first}))"
+        return (
+            f"UPDATE {self.table} SET email = '~' || email WHERE {condition}; "
+            f"UPDATE {self.table} SET email = substr({following}, 2) WHERE email LIKE '~%'"
+        )
 
     def add_limits(self):
         self.has_limits = any(LIMITS.intersection(TYPES.get(kind, ())) for kind in self.columns.values())

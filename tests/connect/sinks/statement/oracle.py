@@ -71,13 +71,14 @@ class Expected:
         query = f"SELECT {', '.join(f'({cast})::text' for cast in casts)} FROM jsonb_array_elements(%s::jsonb) r"
         return Counter(self._connection.execute(query, [json.dumps(texts)]).fetchall())
 
-    def difference(self, rows, destination):
-        """Empty if the copy is equal. It may have one more column, for a key that the relation lacks."""
+    def difference(self, rows, destination, owners_columns=()):
+        """Empty if the copy is equal. It may have the `owners_columns`, and one more for a key that the relation lacks."""
         if rows is None:
             return "the copy does not exist"
         fields = set(map(destination.field, self._kinds))
+        allowed = {*fields, *map(destination.field, owners_columns)}
         for row in rows:
-            extra = {field for field in row.keys() - fields if not re.fullmatch("_*row(_?key)?_?", field, re.IGNORECASE)}
+            extra = {field for field in row.keys() - allowed if not re.fullmatch("_*row(_?key)?_?", field, re.IGNORECASE)}
             if extra or (fields - row.keys() and not destination.omits_nulls):
                 return f"the copy has the columns {list(row)} instead of {list(self._kinds)}"
         try:

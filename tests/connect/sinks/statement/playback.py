@@ -1,8 +1,7 @@
 """Plays a *round* of histories. Each is one table with its own types, writes and migrations. They share a database and its incidents.
 
 Seven sinks copy the whole source, one into each target. Some histories also have a sink of their table, or of a view of it.
-A sink that claims to have the last commit must be equal. While tables have values at the limits of their types, a copy may instead
-say why it is not. A sink that stops for any other reason is a finding.
+In every round, the targets' `Owner` restores and alters the copies. After each stage, a `Watch` judges them until all are equal.
 """
 
 import asyncio
@@ -11,6 +10,7 @@ import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, suppress
+from functools import partial
 from typing import NamedTuple
 
 import httpx
@@ -22,17 +22,20 @@ from tests.connect.cdc.catalog.every_type import POSTGRES_SETUP
 from tests.connect.copies.statement.oracle import OWN_WRITES, Session
 from tests.connect.differential.servers import wait
 from tests.connect.sinks.statement.generator import Generator
+from tests.connect.sinks.statement.late_failures import Failures
 from tests.connect.sinks.statement.oracle import Expected
+from tests.connect.sinks.statement.owner import Owner
+from tests.connect.sinks.statement.watch import SILENT, STOPPED, Watch
 from tests.support.polling import Deadline
+from tests.support.runnable_clock import RunnableClock
 
-# Each incident follows a migration of every table. A round has both of the first two, and two of the others.
-EVERY_ROUND = ("compaction", "recreate_source")
+# Each incident follows a migration of every table. A round has all of the first three, and two of the others.
+EVERY_ROUND = ("owner", "compaction", "recreate_source")
 IN_TURN = ("outage", "kill", "drop_copies", "restart_tasks", "repair")
 INCIDENTS = (*EVERY_ROUND, *IN_TURN)
 SETTLE_S = 420
 SETTLE_S_PER_HISTORY = 10
 COMPACT_NOW = {"max.compaction.lag.ms": "1", "min.compaction.lag.ms": "0", "min.cleanable.dirty.ratio": "0", "delete.retention.ms": "0"}
-EQUAL, REPORTED, STOPPED, SILENT = "equal", "reported", "STOPPED", "SILENT"
 
 
 class Sink(NamedTuple):
@@ -49,24 +52,43 @@ class Copy(NamedTuple):
     history: Generator
     name: str
     query: str
+    # Whether it is the history's second table.
+    is_keyless: bool = False
+
+    @property
+    def id(self):
+        """It stays the same when the table is renamed."""
+        return self.sink.name, self.history.seed, self.is_keyless
+
+    @property
+    def is_whole_table(self):
+        """Whether it has all rows and columns of the history's first table."""
+        return self.sink.relation != "view" and not self.is_keyless
+
+    @property
+    def has_price(self):
+        return self.is_whole_table or not (self.is_keyless or self.history.is_aggregate)
 
 
 class Round:
     """`verdicts` counts copies. `faults` has the details by seed, and `log` the incidents."""
 
-    def __init__(self, services, destinations, seeds, incidents=None, report=print):
+    def __init__(self, services, destinations, seeds, incidents=None, report=print, settle_s=None):
         self._services, self._destinations, self._name, self._report = services, destinations, f"r{seeds[0]}", report
         self._rng = random.Random(seeds[0])
         self.histories = [Generator(seed) for seed in seeds]
         # Consecutive rounds have all incidents.
         first = seeds[0] // len(seeds) * 2
-        self._incidents = incidents or self._rng.sample([*EVERY_ROUND, *(IN_TURN[(first + step) % len(IN_TURN)] for step in range(2))], 4)
+        self._incidents = incidents or self._rng.sample([*EVERY_ROUND, *(IN_TURN[(first + step) % len(IN_TURN)] for step in range(2))], 5)
         self._sinks = [Sink(f"{self._name}_{kind}", kind, "source", None) for kind in destinations]
         for history, kind in zip(self.histories, self._rng.sample(list(destinations), len(destinations)), strict=False):
             self._sinks.append(Sink(f"{self._name}_of{history.seed}", kind, "view" if history.seed % 3 else "table", history))
         self.verdicts, self.faults = Counter(), {}
-        self._settle_s = SETTLE_S + SETTLE_S_PER_HISTORY * len(seeds)
-        self._copy_names, self._has_dropped_copies = set(), False
+        self._settle_s = settle_s or SETTLE_S + SETTLE_S_PER_HISTORY * len(seeds)
+        self._copy_names = set()
+        self.owner = Owner(destinations, partial(self._request, kind="repair"))
+        # How long a copy was RUNNING at most, although its owner had changed it.
+        self.longest_delay_s = 0.0
 
     def run(self):
         self._url = self._services.create_database("postgres", self._name)
@@ -98,9 +120,9 @@ class Round:
     def _note(self, text):
         self._report(f"{time.strftime('%T')} round {self._name}: {text}")
 
-    def _commit(self, generate):
+    def _commit(self, generate, histories=None):
         """One transaction for each history."""
-        for history in self.histories:
+        for history in self.histories if histories is None else histories:
             statements = generate(history)
             history.log.append(
                 f"{time.strftime('%T')} {'; '.join(text[: 60 if text.startswith('INSERT') else 400] for text in statements)}"
@@ -108,6 +130,7 @@ class Round:
             with self._connection.transaction():
                 for statement in statements:
                     self._connection.execute(statement, prepare=False)
+        self.owner.on_commit(self._connection)
 
     def _require(self, *statements):
         with closing(Session(self._services, OWN_WRITES)) as session:
@@ -137,7 +160,7 @@ class Round:
             if sink.history is not None:
                 relation = f"{sink.name}_view" if sink.relation == "view" else f"{self._name}.{sink.history.table}"
                 naming = f"TABLE_NAME = '{sink.name}'"
-            url, _ = self._routes[sink.kind]
+            url = self._routes[sink.kind].url
             self._require(f"CREATE SINK IF NOT EXISTS {sink.name} FROM {relation} INTO '{url}' WITH ({naming}{more_options})")
 
         self._require(f"CREATE SOURCE IF NOT EXISTS {self._name} FROM '{self._url}'")
@@ -160,8 +183,8 @@ class Round:
 
     def _outage(self):
         with ExitStack() as stack:
-            for _, outage in self._routes.values():
-                stack.enter_context(outage())
+            for route in self._routes.values():
+                stack.enter_context(route.outage())
             for _ in range(3):
                 self._commit(Generator.writes)
                 time.sleep(2)
@@ -178,10 +201,43 @@ class Round:
         self._control("POST", "copy/repair", {"tables": []})
 
     def _drop_copies(self):
-        self._has_dropped_copies = True
         for copy in self._copies():
             if self._rng.random() < 0.3:
-                self._destinations[copy.sink.kind].drop(copy.name)
+                self.owner.drop(copy)
+
+    def _owner(self):
+        """The sinks write despite constraints, timeouts and late failures. Then the owner restores and alters the copies."""
+        self._check("the owner's backups")
+        self._each(self._compare, [sink for sink in self._sinks if self.owner.administrators[sink.kind].acts])
+        migrating = [history for history in self.histories if self._rng.random() < 0.3]
+        with ExitStack() as stack:
+            stack.callback(self.owner.finish)
+            self.owner.prepare(self._copies(), self._connection, migrating)
+            self._fail_writes_late(migrating)
+            self.owner.damage(self._copies())
+            # These writes can replace the rows that would have revealed a restore.
+            self._commit(Generator.writes, [history for history in self.histories if self._rng.random() < 0.5])
+            self._check("the owner's changes")
+
+    def _compare(self, sink):
+        """Otherwise the sink's first whole check could find a restore, which its next one would find only ten minutes later."""
+        self._request(sink, "verify")
+        wait(lambda: (self._status(sink).get("job") or {}).get("state") == "done", f"the comparison of {sink.name}", self._settle_s)
+
+    def _fail_writes_late(self, migrating):
+        failures = {kind: Failures(random.Random(self._rng.random())) for kind in self._routes}
+        with ExitStack() as stack:
+            for kind, route in self._routes.items():
+                # A timeout applies to new connections.
+                with route.outage():
+                    stack.enter_context(route.late_failures(failures[kind]))
+            self._commit(Generator.writes)
+            time.sleep(2)
+            self._commit(Generator.migration, migrating)
+            self._commit(Generator.writes)
+            self._replace_views()
+            self._check("timeouts and late failures")
+        self.owner.counts.update({f"late failure in {kind}": found.count for kind, found in failures.items() if found.count})
 
     def _recreate_source(self):
         """The new topics start at offset 0, and have none of the deletes in between."""
@@ -228,7 +284,10 @@ class Round:
                 copies.append(Copy(sink, history, sink.name, query))
                 continue
             for history in self.histories:
-                copies += [Copy(sink, history, f"{self._name}_{table}", f"SELECT * FROM {table}") for table in history.tables]
+                copies += [
+                    Copy(sink, history, f"{self._name}_{table}", f"SELECT * FROM {table}", is_keyless=table != history.table)
+                    for table in history.tables
+                ]
         self._copy_names |= {(copy.sink.kind, copy.name) for copy in copies}
         return copies
 
@@ -238,51 +297,23 @@ class Round:
                 return response.json()
         return {}
 
+    def _request(self, sink, kind):
+        """Start a comparison or a repair."""
+        self._services.worker.request("POST", f"/connectors/{self._connectors[sink.name]}/copy/{kind}", {"tables": []})
+
     def _check(self, occasion, *, has_limits=False):
-        pending = [copy for copy in self._copies() if copy.history.has_limits or not has_limits]
-        expected = {query: Expected(self._connection, query) for query in {copy.query for copy in pending}}
-        written_ms, deadline = time.time() * 1_000, Deadline(self._settle_s)
-        while pending:
-            time.sleep(3)
-            statuses = {sink: self._status(sink) for sink in {copy.sink for copy in pending}}
-            is_last = not deadline.is_ahead
-            for copy in list(pending):
-                status = statuses[copy.sink]
-                claims = status.get("phase") == "streaming" and not _has_problem(status) and (status["complete_ms"] or 0) > written_ms
-                problem = _problem_of(copy, status)
-                if has_limits and problem:
-                    verdict, difference = REPORTED, ""
-                elif claims or has_limits or is_last:
-                    destination = self._destinations[copy.sink.kind]
-                    difference = expected[copy.query].difference(destination.rows(copy.name), destination)
-                    # No status knows of a dropped copy before the sink's next inspection of it.
-                    is_certain = claims and not self._has_dropped_copies
-                    if difference and not (is_certain or is_last):
-                        continue
-                    verdict = (SILENT if difference else EQUAL) if claims else EQUAL if has_limits and not difference else STOPPED
-                else:
-                    continue
-                pending.remove(copy)
+        copies = [copy for copy in self._copies() if copy.history.has_limits or not has_limits]
+        expected = {query: Expected(self._connection, query) for query in {copy.query for copy in copies}}
+        with RunnableClock(self._services.worker.process.pid) as clock:
+            watch = Watch(expected, self.owner, self._status, partial(self._request, kind="verify"), clock, has_limits=has_limits)
+            for copy, verdict, details in watch.verdicts(copies, self._settle_s):
                 self.verdicts[occasion, verdict] += 1
                 if verdict in (STOPPED, SILENT):
-                    shown = f"{status.get('phase')}: {problem or status.get('problem')}"
-                    fault = f"{verdict} {copy.sink.kind} {copy.name} at {occasion}: {difference or 'equal'}. {shown}"
+                    acts = ", ".join(self.owner.acts.get(copy.id, ["nothing"]))
+                    fault = f"{verdict} {copy.sink.kind} {copy.name} at {occasion}, after {acts}: {details}"
                     self.faults.setdefault(copy.history.seed, []).append(fault)
                     self._note(fault)
-        self._has_dropped_copies = False
+                    # One fault should not recur in every later check.
+                    self.owner.drop(copy)
+        self.longest_delay_s = max(self.longest_delay_s, watch.longest_delay_s)
         self._note(f"checked {occasion}")
-
-
-def _has_problem(status):
-    """A table that is recreated and then renamed can leave a copy under its first name. That excuses no other copy."""
-    reports = {f"{table['relation']}: {table['problem']}." for table in status["tables"] if table["phase"] == "dropped"}
-    return status["problem"] not in ("", *reports)
-
-
-def _problem_of(copy, status):
-    """A lasting problem of the copy's table, or of one that it waits for. A migration's problems pass, so they do not count."""
-    tables = status.get("tables", ())
-    for table in tables:
-        if table["target"].rpartition(".")[2] == copy.name and table["phase"] in ("streaming", "differs", "blocked"):
-            return table["problem"]
-    return next((table["problem"] for table in tables if table["phase"] == "blocked"), "")

@@ -1,10 +1,13 @@
-"""A fixed sample of `make sinks`, and a planted bug that its oracle finds."""
+"""A fixed sample of `make sinks`, and planted bugs that it finds."""
+
+import re
 
 import pytest
 
 from tests.connect import clickhouse_engine
+from tests.connect.sinks.statement import watch
 from tests.connect.sinks.statement.comparison import play, running_targets
-from tests.connect.sinks.statement.playback import EQUAL, SILENT
+from tests.connect.sinks.statement.watch import EQUAL, SILENT
 from tests.support import database_server, redis_server
 
 pytestmark = [pytest.mark.timeout(1_800), pytest.mark.sampled(one_in=5)]
@@ -17,6 +20,15 @@ if "connect" in sys.orig_argv:
     row_block = clickhouse_layout.row_block
     clickhouse_layout.row_block = lambda layout, upserts, deletes, version: row_block(layout, upserts, (), version)
 """
+# The worker trusts ClickHouse's status 200, and does not compare the recent rows that it has read back.
+TRUSTING_BUGS = """
+import sys
+if "connect" in sys.orig_argv:
+    from odradek.connect.connectors import clickhouse_writer
+    from odradek.connect.copying.comparison import Comparison
+    clickhouse_writer._has_failed_late = lambda *_: False
+    Comparison.reflects = lambda *_: True
+"""
 
 
 @pytest.fixture(autouse=True)
@@ -27,13 +39,29 @@ def _servers():
 
 def test_the_copies_of_generated_histories_end_equal():
     with running_targets(("postgres", "clickhouse", "redis", "iceberg", "webhook")) as (services, destinations):
-        played = play(services, destinations, range(2, 4), ["outage"])
+        played = play(services, destinations, range(2, 4), ["outage", "owner"])
     assert (played.faults, played.verdicts["the end", EQUAL]) == ({}, 12)
 
 
-def test_the_comparison_finds_a_target_that_keeps_deleted_rows(tmp_path, monkeypatch):
-    (tmp_path / "sitecustomize.py").write_text(PLANTED_BUG)
+@pytest.fixture
+def plant(tmp_path, monkeypatch):
     monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=":")
+    return (tmp_path / "sitecustomize.py").write_text
+
+
+def test_the_comparison_finds_a_lost_insert_and_an_unnoticed_restore(plant, monkeypatch):
+    # Without the bug, the sink would notice this restore after about 12 seconds.
+    monkeypatch.setattr(watch, "STATED_DELAY_S", 25)
+    plant(TRUSTING_BUGS)
+    with running_targets(("clickhouse", "redis")) as (services, destinations):
+        played = play(services, destinations, range(13, 14), ["owner"])
+    faults = "\n".join(played.faults[13])
+    assert re.search("SILENT clickhouse .* at timeouts and late failures", faults)
+    assert re.search("SILENT redis .* at the owner's changes, after restore_rows", faults)
+
+
+def test_the_comparison_finds_a_target_that_keeps_deleted_rows(plant):
+    plant(PLANTED_BUG)
     with running_targets(("clickhouse",)) as (services, destinations):
         played = play(services, destinations, range(3, 4), ["restart_tasks"])
     assert played.verdicts["the end", SILENT] == 2

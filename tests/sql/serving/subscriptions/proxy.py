@@ -12,6 +12,8 @@ class Proxy:
 
     def __init__(self, choose_target, choose_limit):
         self.choose_target, self.choose_limit = choose_target, choose_limit
+        # If this function is true for the bytes of a request, the server gets them, and the connection is cut instead of the response.
+        self.loses_response = None
         self.connection_count = 0
         self.loop = asyncio.new_event_loop()
         self.open_writers = set()
@@ -35,7 +37,16 @@ class Proxy:
 
     async def _relay(self, reader, writer):
         target_reader, target_writer = await asyncio.open_connection("127.0.0.1", urlsplit(self.choose_target()).port)
-        copies = [_copy(reader, target_writer, None), _copy(target_reader, writer, self.choose_limit())]
+        is_doomed = False
+
+        def passes_request(data):
+            nonlocal is_doomed
+            loses_response = self.loses_response
+            is_doomed = is_doomed or (loses_response is not None and loses_response(data))
+            return True
+
+        requests = _copy(reader, target_writer, None, passes_request)
+        copies = [requests, _copy(target_reader, writer, self.choose_limit(), lambda _: not is_doomed)]
         tasks = list(map(asyncio.create_task, copies))
         try:
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -45,9 +56,9 @@ class Proxy:
                 task.cancel()
 
 
-async def _copy(reader, writer, left_bytes):
+async def _copy(reader, writer, left_bytes, passes):
     with suppress(OSError):
-        while left_bytes != 0 and (data := await reader.read(min(left_bytes or 65_536, 65_536))):
+        while left_bytes != 0 and (data := await reader.read(min(left_bytes or 65_536, 65_536))) and passes(data):
             writer.write(data)
             await writer.drain()
             left_bytes = left_bytes and left_bytes - len(data)
