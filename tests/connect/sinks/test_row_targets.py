@@ -363,6 +363,27 @@ def test_a_plain_select_in_clickhouse_shows_the_current_rows_and_a_takeover_keep
     assert run("SELECT name FROM system.tables WHERE name LIKE '%odradek_check%'") == ""
 
 
+def test_clickhouse_names_the_table_to_drop_after_its_owner_has_narrowed_a_column(clickhouse_url):
+    table = table_of(("id",), id=INT, price=MONEY)
+
+    def run(statement):
+        return http(clickhouse_url, "POST", "/", content=statement).text
+
+    async def play():
+        async with opened(clickhouse_url) as target:
+            await target.create(table, "state")
+            await apply(target, table, [(1, Decimal("19.49"))])
+            query = f"SELECT table, name FROM system.columns WHERE startsWith(table, '_{table.name}_') AND startsWith(name, 'price')"
+            storage, field = run(query).split()
+            run(f"ALTER TABLE shop.{storage} MODIFY COLUMN {field} Nullable(Decimal(10, 0))")
+            with pytest.raises(ConnectError, match=f"Drop the table .*{storage}.*, and the sink copies it again"):
+                await target.find(table, [(1,)])
+            run(f"DROP TABLE shop.{storage}")
+            assert await target.inspect(table.name) is None
+
+    asyncio.run(play())
+
+
 def test_searches_find_dates_decimals_and_composite_keys_and_a_write_does_not_recreate_the_index(search_url):
     table = table_of(("region", "id"), **ORDERS)
     index = f"/{table.name}"

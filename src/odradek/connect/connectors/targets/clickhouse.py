@@ -253,7 +253,8 @@ class ClickHouseTarget(RowTarget):
         try:
             return [(tuple(row[position] for position in key_positions), row) for row in pages.rows(content)]
         except (ValueError, ProtocolViolation) as error:
-            raise ConnectError(f"the storage of {self.location(table.name)} was altered by hand: {error}") from error
+            problem = f"the storage of {self.location(table.name)} was altered by hand: {error}"
+            raise ConnectError(f"{problem}. Drop the table {pages.storage}, and the sink copies it again") from error
 
     def stored_form(self, table: Table) -> Callable[[Row], Any]:
         return layouts.stored_form(layouts.new_layout("", table, ""))
