@@ -25,7 +25,7 @@ from odradek.connect.copying.comparison import Comparison
 from odradek.connect.copying.copies import CheckTimes, Copies, NewSession, SinkMemory
 from odradek.connect.copying.job import Job
 from odradek.connect.copying.reading import BATCH_RECORDS
-from odradek.connect.copying.recent_rows import PART_KEYS_MAX
+from odradek.connect.copying.recent_rows import FEW_KEYS_MAX
 from odradek.connect.copying.relations import Readiness, Relations
 from odradek.connect.copying.stored_entries import StoredCheck, StoredEntries
 from odradek.connect.copying.table_copy import TableCopy
@@ -49,7 +49,7 @@ _DELAY_AFTER_REQUEST_S: Final = 30.0
 # How long a whole check may delay the next round.
 _SLICE_S: Final = 0.1
 # Transaction markers have offsets too.
-_RECALLED_OFFSETS: Final = 4 * PART_KEYS_MAX
+_RECALLED_OFFSETS: Final = 4 * FEW_KEYS_MAX
 _RECENT_ROWS_DIFFER: Final = "rows that the sink has recently written differ in the target, which may have been restored"
 
 
@@ -115,8 +115,8 @@ class BackgroundChecks:
     # Quick checks
 
     async def recall_recent_rows(self, copy: TableCopy) -> None:
-        """Fill the sample from the topic before a session's first write. The target may have been restored since the last session."""
-        if not (self._target.can_find(copy.table) and self._can_check(copy)):
+        """Fill the sample from the topic before a task's first write. The target may have been restored since the last task."""
+        if copy.recent_rows.changes or not (self._target.can_find(copy.table) and self._can_check(copy)):
             return
         last_records: dict[bytes | None, ConsumerRecord] = {}
         for partition, start in (await self._topics.starts([copy.relation.topic])).items():
@@ -126,9 +126,9 @@ class BackgroundChecks:
                 (read,) = await self._topics.fetch({partition: range(offset, end)})
                 last_records |= {record.key: record for records in record_lists(read, BATCH_RECORDS) for record in records}
                 offset = next_offset_of(read)
-        for record in sorted(last_records.values(), key=lambda record: record.timestamp_ms)[-PART_KEYS_MAX:]:
+        for record in sorted(last_records.values(), key=lambda record: record.timestamp_ms)[-FEW_KEYS_MAX:]:
             copy.recent_rows.add(copy.decoder.decode([record]).changes)
-            copy.written_ms = record.timestamp_ms
+            copy.recent_rows.written_ms = record.timestamp_ms
         copy.recent_rows.on_checked()
 
     async def check_quickly(self, copy: TableCopy) -> None:
@@ -163,6 +163,9 @@ class BackgroundChecks:
             await self._store(name, replace(check, difference=_RECENT_ROWS_DIFFER, has_survived_repair=False, is_due=True))
 
     async def _has_recent_difference(self, copy: TableCopy) -> bool:
+        # The sample can have changes that a failed session has not committed.
+        if not copy.has_reached_earlier_sessions:
+            return False
         changes = [change for change in copy.recent_rows.changes if not copy.withholds(change)]
         copy.recent_rows.on_checked()
         # Two record keys can be one row of such a copy.

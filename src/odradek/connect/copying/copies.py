@@ -19,6 +19,7 @@ from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.history.source_topics import SourceTopics
 from odradek.client.runtime.loop_time import monotonic_ms
+from odradek.connect.copying.recent_rows import RecentRows
 from odradek.connect.copying.relations import OwnedCopy, Readiness, Relation
 from odradek.connect.copying.shapes import plan_migration
 from odradek.connect.copying.state import CopyState, parse_state
@@ -74,6 +75,9 @@ class SinkMemory:
     """What a task keeps between its sessions, by relation."""
 
     withheld: dict[str, WithheldKeys] = field(default_factory=dict)
+    recent_rows: dict[str, RecentRows] = field(default_factory=dict)
+    # The copies that are next to be inspected. A blocked table can end each session before all have had their turn.
+    inspections: deque[str] = field(default_factory=deque)
     blocks: dict[str, Block] = field(default_factory=dict)
     # The copies that had no foreign key at their last inspection. While one of them is blocked, no other table waits for it.
     unlinked: set[str] = field(default_factory=set)
@@ -94,7 +98,6 @@ class Copies:
     def __init__(self, settings: CopySettings, target: RowTarget, topics: SourceTopics, entries: StoredEntries, memory: SinkMemory) -> None:
         self.by_relation: dict[str, TableCopy] = {}
         self._settings, self._target, self._topics, self._entries, self._memory = settings, target, topics, entries, memory
-        self._inspections: deque[str] = deque()
         self._inspection_count = 0
         self._target_identity: str | None = None
         # When the step that now uses the target has started, on the monotonic clock.
@@ -190,7 +193,8 @@ class Copies:
             return await self._resume(relation, state, stored)
         state = CopyState(self._settings.id, relation.name, relation.topic, relation.shape, wall_clock_ms())
         withheld = self._memory.withheld[relation.name] = WithheldKeys()
-        copy = TableCopy(relation, state, withheld, self._target)
+        recent_rows = self._memory.recent_rows[relation.name] = RecentRows()
+        copy = TableCopy(relation, state, withheld, recent_rows, self._target)
         if stored is None:
             await self._entries.store_check(relation.name, None)
             await self._target.create(table, state.text)
@@ -225,7 +229,9 @@ class Copies:
 
     async def _resume(self, relation: Relation, state: CopyState, stored: StoredCopy) -> TableCopy:
         is_known = relation.name in self._memory.withheld
-        copy = TableCopy(relation, state, self._memory.withheld.setdefault(relation.name, WithheldKeys()), self._target)
+        withheld = self._memory.withheld.setdefault(relation.name, WithheldKeys())
+        recent_rows = self._memory.recent_rows.setdefault(relation.name, RecentRows())
+        copy = TableCopy(relation, state, withheld, recent_rows, self._target)
         copy.is_linked, copy.stored_text = stored.is_linked, stored.state or ""
         if state.has_withheld_rows and not is_known:
             # The keys of those rows were only in the last task's file.
@@ -332,10 +338,10 @@ class Copies:
         """The copies take turns. A restore of the whole target undoes the sink's latest write, so that copy reveals it in any sink."""
         self._inspection_count += 1
         if len(self.by_relation) > _INSPECTIONS_PER_LATEST and self._inspection_count % _INSPECTIONS_PER_LATEST == 0:
-            return max(self.by_relation.values(), key=lambda copy: copy.written_ms)
-        if not self._inspections:
-            self._inspections.extend(self.by_relation)
-        return self.by_relation.get(self._inspections.popleft()) if self._inspections else None
+            return max(self.by_relation.values(), key=lambda copy: copy.recent_rows.written_ms)
+        if not self._memory.inspections:
+            self._memory.inspections.extend(self.by_relation)
+        return self.by_relation.get(self._memory.inspections.popleft()) if self._memory.inspections else None
 
     async def _flush(self, dirty: Sequence[TableCopy]) -> None:
         try:

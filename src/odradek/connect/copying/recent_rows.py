@@ -2,9 +2,10 @@
 
 A restore from any backup undoes the last writes before it, so reading a few of them back reveals the restore without a scan. A busy sink
 writes more rows before the next check, so the sample also keeps the last changes before the previous check, and some from in between.
+A write after the restore makes its row equal again, so the sample is larger after writes. It outlasts a session for the same reason.
 
     recent.add(changes)    # after each write
-    recent.changes         # at most 36, each the last change of its key
+    recent.changes         # at most 108, each the last change of its key
     recent.on_checked()
 """
 
@@ -17,14 +18,18 @@ from typing import Final, final
 from odradek.connect.copying.decoding import Change
 from odradek.connect.copying.withheld import EXTRA_ROW_PREFIX
 
-# Each of the three parts of the sample has at most this many keys.
-PART_KEYS_MAX: Final = 12
-_KEYS_PER_WRITE: Final = 4
+# The latest keys, and those before the last check, are at most this many each.
+PART_KEYS_MAX: Final = 48
+# The limit for the keys from in between, and for the whole sample if nothing was written since the last check.
+FEW_KEYS_MAX: Final = 12
+_KEYS_PER_WRITE: Final = PART_KEYS_MAX // 2
 
 
 @final
 class RecentRows:
     def __init__(self) -> None:
+        # When the copy's latest change was written. Before the task's first write, that is the time of its last record.
+        self.written_ms = 0
         self.clear()
 
     def clear(self) -> None:
@@ -42,6 +47,8 @@ class RecentRows:
 
     @property
     def changes(self) -> list[Change]:
+        if not self._write_count:
+            return [self._by_record_key[key] for key in self._earlier[-FEW_KEYS_MAX:]]
         return list(self._by_record_key.values())
 
     def add(self, changes: Sequence[Change]) -> None:
@@ -60,7 +67,7 @@ class RecentRows:
         if self._write_count % self._stride == 0:
             self._spread.append(self._latest[-1])
         self._write_count += 1
-        if len(self._spread) > PART_KEYS_MAX:
+        if len(self._spread) > FEW_KEYS_MAX:
             self._spread, self._stride = self._spread[::2], self._stride * 2
         self._forget_others()
 

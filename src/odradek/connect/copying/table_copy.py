@@ -37,7 +37,7 @@ _RETRY_MS_PER_ROW: Final = 10
 class TableCopy:
     """`state` is ahead of the target while `is_dirty`. `generation` changes whenever the columns or the positions are replaced."""
 
-    def __init__(self, relation: Relation, state: CopyState, withheld: WithheldKeys, target: RowTarget) -> None:
+    def __init__(self, relation: Relation, state: CopyState, withheld: WithheldKeys, recent_rows: RecentRows, target: RowTarget) -> None:
         self.relation, self.state, self.withheld = relation, state, withheld
         self.positions = state.log_positions
         self.is_linked = False
@@ -53,11 +53,9 @@ class TableCopy:
         # The target has every commit up to this time.
         self.complete_ms: int | None = None
         self.lag = 0
-        self.recent_rows = RecentRows()
+        self.recent_rows = recent_rows
         # Whether it was opened or written since its last quick check.
         self.is_written = True
-        # When its latest change was written. Before the session's first write, that is the time of its last record.
-        self.written_ms = 0
         self._target = target
         self._reached_ms: int | None = None
         # A copy of a busy topic never reaches the current end offsets, but it passes earlier ones.
@@ -165,7 +163,7 @@ class TableCopy:
             self._uncommitted.add(changes)
         rejections = await (self._target.repair(batch) if is_repair else self._target.write(batch))
         self.recent_rows.add(changes)
-        self.is_written, self.written_ms = True, wall_clock_ms()
+        self.is_written, self.recent_rows.written_ms = True, wall_clock_ms()
         self.state.has_rows = len(batch.upserts) > len(rejections) or (self.state.has_rows and not batch.deletes)
         self.is_dirty = True
         if not rejections:
@@ -203,15 +201,19 @@ class TableCopy:
             self._retry_delay_ms = 0
             return
         self._check_withheld_columns()
-        # A session that failed can have left changes that are newer than this copy.
-        offsets = {TopicPartition(self.relation.topic, number): offset for number, offset in self.withheld.read_offsets.items()}
-        if monotonic_ms() < self._retry_ms or not self.state.is_complete or not self.has_reached(offsets):
+        if monotonic_ms() < self._retry_ms or not self.state.is_complete or not self.has_reached_earlier_sessions:
             return
         # A row that has just been rejected would be rejected again.
         for changes in self.withheld.retry_pages(BATCH_RECORDS) if self._retry_delay_ms else ():
             self.withheld.update((), await self.write(changes))
         self._retry_delay_ms = _RETRY_MS.after(self._retry_delay_ms)
         self._retry_ms = monotonic_ms() + self._retry_delay_ms + self.withheld.count * _RETRY_MS_PER_ROW
+
+    @property
+    def has_reached_earlier_sessions(self) -> bool:
+        """A session that failed can have left withheld or recent changes that are newer than this copy."""
+        topic = self.relation.topic
+        return self.has_reached({TopicPartition(topic, number): offset for number, offset in self.withheld.read_offsets.items()})
 
     def join_retry(self) -> None:
         """Make the next retry due, because rows of two tables may only fit together."""
