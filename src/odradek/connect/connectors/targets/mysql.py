@@ -56,9 +56,13 @@ _UNALTERABLE_CODES: Final = _VALUE_CODES | {1054, 1060, 1064, 1067, 1091, 1101}
 _DUPLICATE: Final = 1062
 _DUPLICATE_PROBLEM: Final = "another row has one of its unique values. Drop that index in the target, or delete the other row"
 _NAMED_COLUMN: Final = re.compile(r"for column (?:`[^`]*`\.)*[`']([^`']*)[`'] at row")
+# MariaDB's and MySQL's message for a violated CHECK.
+_NAMED_CONSTRAINT: Final = re.compile(r"CONSTRAINT `(.*)` failed for |Check constraint '(.*)' is violated")
 _SESSION: Final = (
     "SET SESSION sql_mode = 'STRICT_ALL_TABLES,NO_AUTO_VALUE_ON_ZERO,NO_ENGINE_SUBSTITUTION', time_zone = '+00:00', "
     f"foreign_key_checks = 0, lock_wait_timeout = {LOCK_TIMEOUT_S}, innodb_lock_wait_timeout = {LOCK_TIMEOUT_S}, net_write_timeout = 3600"
+    # A backlog or a scan can take any time, and each call has its own deadline. MariaDB runs only the first comment, and MySQL the second.
+    " /*M! , max_statement_time = 0 */ /*!50708 , max_execution_time = 0 */"
 )
 _OF_TABLE: Final = "WHERE table_schema = %s AND table_name = %s"
 _FIND: Final = f"SELECT engine, table_comment FROM information_schema.tables {_OF_TABLE}"
@@ -448,6 +452,8 @@ class MySqlTarget(SqlTarget):
                 raise
             if _code_of(error) == _DUPLICATE:
                 return _DUPLICATE_PROBLEM
+            if constraint := _NAMED_CONSTRAINT.match(str(error.args[1])):
+                return f'it violates the constraint "{constraint[1] or constraint[2]}" of the target'
             found = _NAMED_COLUMN.search(str(error.args[1]))
             return f"MySQL cannot store {f'its value of {found[1]}' if found else 'one of its values'} (error {_code_of(error)})"
         return None

@@ -405,7 +405,8 @@ class PostgresTarget(SqlTarget):
         if not stages:
             return {}
         try:
-            rejections = StagedTransaction(stages, self._run, self._savepoint, self.driver_error).apply()
+            copies = [self._quoted(name) for name in self._states]
+            rejections = StagedTransaction(stages, self._run, self._savepoint, self.driver_error, copies).apply()
         except self.driver_error as error:
             self._blame_table(stages, error)
             raise

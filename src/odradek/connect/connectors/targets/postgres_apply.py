@@ -10,6 +10,10 @@ A unique index is checked at each row, so a value that moves to another row can 
 2. In such a table, *park* the changed unique columns at NULL or at an unused value first.
 3. If the target rejects parked values, apply the rows that fit, and then those that had to wait for them.
 
+An ON DELETE action of the target must not change a copy, because the source sends the results of its own actions. Say that user 1 gets
+the key 2, and posts refer to its email. Deleting the old row would delete the posts, so its key is *moved* first. Any other delete that
+would still reach a row of a copy is marked.
+
 Each failed attempt marks a change or uses up a remedy, so the attempts end.
 """
 
@@ -21,7 +25,7 @@ from hashlib import blake2b
 from typing import Any, Final, NamedTuple, final
 
 from odradek.connect.connectors.jdbc.postgres_statements import NewRows, insert_statement, key_matches
-from odradek.connect.connectors.targets.postgres_merge import Stage, has_other_identity, merge_statement, row_statement
+from odradek.connect.connectors.targets.postgres_merge import Stage, has_other_identity, merge_statement, move_statement, row_statement
 from odradek.connect.databases.postgres.text_format import identifier, quoted
 from odradek.connect.plugin.row_target import LateRejection
 
@@ -30,6 +34,7 @@ _PASSES_MAX: Final = 100
 _CONFLICTS: Final = ("23505", "23P01")
 _FOREIGN_KEY_VIOLATIONS: Final = ("23503", "23001")
 _CHECK_VIOLATION: Final = "23514"
+_GENERATED_ALWAYS: Final = "428C9"
 # By SQLSTATE: an invalid value, a violated constraint, a value too large for an index, and an exception that a trigger raises.
 _ROW_STATES: Final = ("22", "23", "54000", "P0001")
 # A probe ends with this error, which undoes it before any foreign key is checked.
@@ -57,7 +62,10 @@ _FOREIGN_KEYS: Final = """
             SELECT attname::text FROM pg_attribute WHERE attrelid = confrelid AND attnum = ANY (confkey)
             ORDER BY array_position(confkey, attnum)),
         confdeltype IN ('a', 'r'), confupdtype IN ('a', 'r')
-    FROM pg_constraint WHERE contype = 'f' AND conparentid = 0 AND conrelid = %s"""
+    FROM pg_constraint WHERE contype = 'f' AND conparentid = 0"""
+_OF_CHILD: Final = f"{_FOREIGN_KEYS} AND conrelid = %s"
+_OF_PARENTS: Final = f"{_FOREIGN_KEYS} AND confdeltype <> 'a' AND confrelid = ANY (%s::regclass[])"
+_OIDS: Final = "SELECT to_regclass(name)::oid, name FROM unnest(%s::text[]) name"
 
 
 class _ForeignKey(NamedTuple):
@@ -76,16 +84,34 @@ def state_of(error: BaseException) -> str:
     return getattr(error, "sqlstate", None) or ""
 
 
+def _has(query: str, values: Sequence[str]) -> str:
+    """The condition that a query of `_final_values` has these values."""
+    matches = " AND ".join(f"final.v{number} = {value}" for number, value in enumerate(values))
+    return f"EXISTS (SELECT FROM ({query}) final WHERE {matches})"
+
+
+def _is_former(stage: Stage) -> str:
+    """The condition that the stored row `former` has the key of the change `staged`."""
+    return " AND ".join(f"former.{quoted(name)} = {stage.rows('staged').values[name]}" for name in stage.table.key)
+
+
 @final
 class StagedTransaction:
-    """`savepoint` undoes its block after an error of the database. A change is *marked* by the `problem` in its stage."""
+    """`savepoint` undoes its block after an error of the database. A change is *marked* by the `problem` in its stage.
+
+    `copies` has the quoted names of all the sink's tables.
+    """
 
     def __init__(
         self, stages: Sequence[Stage], run: Callable[..., list[Any]], savepoint: Callable[[], AbstractContextManager[None]],
-        driver_error: type[Exception],
+        driver_error: type[Exception], copies: Sequence[str],
     ) -> None:  # fmt: skip
         self._stages, self._run, self._savepoint, self._driver_error = stages, run, savepoint, driver_error
+        self._copies = copies
         self._by_oid: dict[int, Stage] = {}
+        # The foreign keys with which a staged delete could change a copy.
+        self._cascades: list[_ForeignKey] = []
+        self._is_prepared = False
         self._replaces_rows = False
         self._parkings: list[str] = []
         self._has_waiting_rows = False
@@ -95,15 +121,14 @@ class StagedTransaction:
 
     def apply(self) -> dict[str, list[LateRejection]]:
         """Return the rejected changes by the name of their stage."""
+        self._prepare_deletes()
         self._fixed_identities = [stage for stage in self._stages if stage.identities and self._must_keep_rows(stage)]
         if self._fixed_identities:
             self._prepare_stages()
-            error = self._merge()
-        else:
-            error = self._merge()
-            if error is None:
-                return {}
-            self._prepare_stages()
+        error = self._merge()
+        if error is None and not self._is_prepared:
+            return {}
+        self._prepare_stages()
         for passes_left in reversed(range(_PASSES_MAX)):
             while error is not None:
                 self._handle(error)
@@ -129,6 +154,40 @@ class StagedTransaction:
             return error
         return None
 
+    def _prepare_deletes(self) -> None:
+        parents = [stage.target for stage in self._stages if stage.has_deletes]
+        keys = [_ForeignKey(*row) for row in self._run(_OF_PARENTS, (parents,))] if parents else []
+        if not keys:
+            return
+        names = dict(self._run(_OIDS, ([*self._copies, *(stage.target for stage in self._stages)],)))
+        self._by_oid = {oid: stage for stage in self._stages for oid, name in names.items() if name == stage.target}
+        self._cascades = [key for key in keys if key.child_oid in names and not key.rejects_deletes]
+        for key in keys:
+            if statement := move_statement(self._by_oid[key.parent_oid], key.parent_columns):
+                self._move(statement)
+
+    def _move(self, statement: str) -> None:
+        """If the target rejects the new keys, `_mark_cascades` withholds the deletes that would do harm."""
+        try:
+            self._attempt(statement)
+        except self._driver_error as error:
+            if state_of(error) != _GENERATED_ALWAYS:
+                raise
+
+    def _mark_cascades(self) -> int:
+        marked_count = 0
+        for key in self._cascades:
+            parent = self._by_oid[key.parent_oid]
+            values = [f"former.{quoted(name)}" for name in key.parent_columns]
+            is_referred_to = _has(self._final_values(key.child_oid, key.child, key.child_columns), values)
+            cascades = f"is_delete AND EXISTS (SELECT FROM {key.parent} former WHERE {_is_former(parent)} AND {is_referred_to})"
+            # The stages can have superseded changes until they are prepared, so this query finds too much.
+            if self._run(f"SELECT FROM {parent.name} staged WHERE problem IS NULL AND {cascades} LIMIT 1"):
+                self._prepare_stages()
+                problem = f'deleting it would change other rows of the copies through the foreign key "{key.name}"'
+                marked_count += self._mark(parent, cascades, problem)
+        return marked_count
+
     def _must_keep_rows(self, stage: Stage) -> bool:
         return stage.has_other_columns or bool(self._run(_HAS_DELETE_ACTIONS, (stage.target,))[0][0])
 
@@ -142,6 +201,8 @@ class StagedTransaction:
     def _merge(self) -> Any:
         for stage in self._fixed_identities:
             self._mark_other_identities(stage)
+        while self._mark_cascades():
+            pass
         merge = merge_statement(self._stages, replaces_rows=self._replaces_rows)
         if self._parkings and self._attempt(*self._parkings, "SELECT pg_temp.odradek_report('')").sqlstate != _PROBED:
             self._parkings = []
@@ -158,6 +219,9 @@ class StagedTransaction:
 
     def _prepare_stages(self) -> None:
         """Keep only the last change of each key, so that marking it does not reveal an earlier one."""
+        if self._is_prepared:
+            return
+        self._is_prepared = True
         self._run(_REPORT_FUNCTION)
         for stage in self._stages:
             key = ", ".join(f"c{position}" for position in stage.table.key_positions)
@@ -178,7 +242,7 @@ class StagedTransaction:
         if state == _CHECK_VIOLATION and table and not details.constraint_name and self._add_default_partition(details):
             return
         if state in _FOREIGN_KEY_VIOLATIONS:
-            marked_count = sum(self._mark_references(_ForeignKey(*row)) for row in self._run(_FOREIGN_KEYS, (oid,)))
+            marked_count = sum(self._mark_references(_ForeignKey(*row)) for row in self._run(_OF_CHILD, (oid,)))
         elif state in _CONFLICTS and stage is not None:
             marked_count = self._mark_duplicates(stage, details.constraint_name)
             if not marked_count:
@@ -315,23 +379,18 @@ class StagedTransaction:
 
     def _mark_references(self, key: _ForeignKey) -> int:
         """Mark the rows that would refer to nothing, or else the changes that would remove what a row refers to."""
-
-        def has(query: str, values: Sequence[str]) -> str:
-            matches = " AND ".join(f"final.v{number} = {value}" for number, value in enumerate(values))
-            return f"EXISTS (SELECT FROM ({query}) final WHERE {matches})"
-
         parents = self._final_values(key.parent_oid, key.parent, key.parent_columns)
         child, parent = self._by_oid.get(key.child_oid), self._by_oid.get(key.parent_oid)
         if child is not None and (staged := child.rows("staged").values).keys() >= set(key.child_columns):
             values = [staged[name] for name in key.child_columns]
-            is_orphan = f"NOT is_delete AND ROW({', '.join(values)}) IS NOT NULL AND NOT {has(parents, values)}"
+            is_orphan = f"NOT is_delete AND ROW({', '.join(values)}) IS NOT NULL AND NOT {_has(parents, values)}"
             if count := self._mark(child, is_orphan, f'the target lacks the row that its foreign key "{key.name}" refers to'):
                 return count
         if parent is None:
             return 0
         values = [f"former.{quoted(name)}" for name in key.parent_columns]
         children = self._final_values(key.child_oid, key.child, key.child_columns)
-        is_same = " AND ".join(f"former.{quoted(name)} = {parent.rows('staged').values[name]}" for name in parent.table.key)
-        is_needed = f"EXISTS (SELECT FROM {key.parent} former WHERE {is_same} AND {has(children, values)} AND NOT {has(parents, values)})"
+        is_orphaned = f"{_has(children, values)} AND NOT {_has(parents, values)}"
+        is_needed = f"EXISTS (SELECT FROM {key.parent} former WHERE {_is_former(parent)} AND {is_orphaned})"
         is_checked = f"CASE WHEN is_delete THEN {key.rejects_deletes} ELSE {key.rejects_updates} END"
         return self._mark(parent, f"{is_checked} AND {is_needed}", f'a row of the target refers to it with the foreign key "{key.name}"')

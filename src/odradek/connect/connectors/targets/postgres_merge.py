@@ -90,6 +90,25 @@ def has_other_identity(stage: Stage, rows: NewRows) -> str:
     return f"({' OR '.join(tests)})"
 
 
+def move_statement(stage: Stage, unique_columns: Sequence[str]) -> str | None:
+    """Gives each deleted row the key of the new row that has its unique values. None if no such pair can exist."""
+    table, old, new = stage.table, stage.rows("deleted"), stage.rows("added")
+    if set(unique_columns) >= set(table.key) or not new.values.keys() >= set(unique_columns):
+        return None
+    if not stage.generated.isdisjoint(table.key):
+        return None
+    staged_key = ", ".join(f"c{position}" for position in table.key_positions)
+    latest = f"SELECT DISTINCT ON ({staged_key}) * FROM {stage.name} ORDER BY {staged_key}, batch DESC"
+    is_deleted = key_matches(old._replace(condition="deleted.is_delete"), table.key, ())
+    is_same_row = key_matches(new._replace(condition="NOT added.is_delete"), unique_columns, ())
+    is_taken = f"EXISTS (SELECT FROM {stage.target} target WHERE {key_matches(new, table.key, ())})"
+    changes = ", ".join(f"{quoted(name)} = {new.values[name]}" for name in table.key)
+    return (
+        f"WITH latest AS ({latest}) UPDATE {stage.target} target SET {changes} FROM latest deleted, latest added "
+        f"WHERE {is_deleted} AND {is_same_row} AND NOT {is_taken}"
+    )
+
+
 def row_statement(stage: Stage, variable: str) -> str:
     """PL/pgSQL that applies the staged change in a record variable."""
     row = stage.rows(variable)._replace(source="(SELECT) AS single")

@@ -193,7 +193,8 @@ class SqlTarget(RowTarget):
         """Without parameters, a percent sign is not a placeholder."""
         with self._cursor() as cursor:
             cursor.execute(statement, parameters)
-            return list(cursor.fetchall()) if cursor.description else []
+            # PostgreSQL can return rows without columns.
+            return [] if cursor.description is None else list(cursor.fetchall())
 
     def _count(self, statement: str, parameters: Sequence[Any]) -> int:
         with self._cursor() as cursor:
