@@ -174,8 +174,11 @@ class ClickHouse(Administrator):
 
     def narrow_column(self, name):
         storage = self._storage(name)
-        field = self._run(f"SELECT name FROM system.columns WHERE table = '{storage}' AND startsWith(name, 'price_')")
-        self._run(f"ALTER TABLE {DATABASE}.{storage} MODIFY COLUMN {field} Nullable(Decimal(12, 0))")
+        query = f"SELECT name, type FROM system.columns WHERE table = '{storage}' AND startsWith(name, 'price_')"
+        field, sql_type = self._run(query).split("\t")
+        # chDB cannot convert the 76 digits that the column has in the copy of a view.
+        change = f"DROP COLUMN {field}, ADD" if "76" in sql_type else "MODIFY"
+        self._run(f"ALTER TABLE {DATABASE}.{storage} {change} COLUMN {field} Nullable(Decimal(12, 0))")
 
 
 class Search(Administrator):
