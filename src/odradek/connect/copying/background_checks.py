@@ -156,11 +156,17 @@ class BackgroundChecks:
             # The cause can be one key, so only a whole check reports that the copy cannot be read.
             times.lookup_s, times.whole_s = now_s + _WHOLE_INTERVAL_S_MIN, now_s
             await self._store(name, replace(check, is_due=True))
-            raise NewSession from error
+            self._on_read_error(error)
+            return
         if has_difference:
             copy.recent_rows.clear()
             times.whole_s = max(times.requested_s + _DELAY_AFTER_REQUEST_S, now_s + _REPAIR_DELAY_S)
             await self._store(name, replace(check, difference=_RECENT_ROWS_DIFFER, has_survived_repair=False, is_due=True))
+
+    def _on_read_error(self, error: ConnectError) -> None:
+        """A failed statement can have aborted a transaction. Any other target keeps its session, because a new one delays all checks."""
+        if self._target.is_transactional:
+            raise NewSession from error
 
     async def _has_recent_difference(self, copy: TableCopy) -> bool:
         # The sample can have changes that a failed session has not committed.
@@ -210,7 +216,9 @@ class BackgroundChecks:
                 await asyncio.sleep(0)
         except ConnectError as error:
             await self._store(name, replace(self._stored(name), read_problem=f"its copy cannot be checked: {error}", is_due=True))
-            raise NewSession from error
+            await self.close()
+            self._on_read_error(error)
+            return True
         self._duration_s += time.monotonic() - started_s
         if job.status.state != JobState.RUNNING:
             self._running = None

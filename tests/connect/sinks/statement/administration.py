@@ -176,8 +176,8 @@ class ClickHouse(Administrator):
         storage = self._storage(name)
         query = f"SELECT name, type FROM system.columns WHERE table = '{storage}' AND startsWith(name, 'price_')"
         field, sql_type = self._run(query).split("\t")
-        # chDB cannot convert the 76 digits that the column has in the copy of a view.
-        change = f"DROP COLUMN {field}, ADD" if "76" in sql_type else "MODIFY"
+        # chDB cannot convert the larger decimal that the column has in the copy of a view.
+        change = "MODIFY" if "(12, 2)" in sql_type else f"DROP COLUMN {field}, ADD"
         self._run(f"ALTER TABLE {DATABASE}.{storage} {change} COLUMN {field} Nullable(Decimal(12, 0))")
 
 
