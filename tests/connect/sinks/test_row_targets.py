@@ -363,7 +363,7 @@ def test_a_plain_select_in_clickhouse_shows_the_current_rows_and_a_takeover_keep
     assert run("SELECT name FROM system.tables WHERE name LIKE '%odradek_check%'") == ""
 
 
-def test_clickhouse_names_the_table_to_drop_after_its_owner_has_narrowed_a_column(clickhouse_url):
+def test_clickhouse_names_the_table_to_drop_after_its_owner_has_altered_a_column(clickhouse_url):
     table = table_of(("id",), id=INT, price=MONEY)
 
     def run(statement):
@@ -376,8 +376,14 @@ def test_clickhouse_names_the_table_to_drop_after_its_owner_has_narrowed_a_colum
             query = f"SELECT table, name FROM system.columns WHERE startsWith(table, '_{table.name}_') AND startsWith(name, 'price')"
             storage, field = run(query).split()
             run(f"ALTER TABLE shop.{storage} MODIFY COLUMN {field} Nullable(Decimal(10, 0))")
-            with pytest.raises(ConnectError, match=f"Drop the table .*{storage}.*, and the sink copies it again"):
+            remedy = f"drop the table .*{storage}.*, and the sink copies it again"
+            with pytest.raises(ConnectError, match=remedy):
                 await target.find(table, [(1,)])
+            run(f"ALTER TABLE shop.{storage} DROP COLUMN {field}")
+            with pytest.raises(ConnectError, match=remedy):
+                await target.find(table, [(1,)])
+            with pytest.raises(ConnectError, match=remedy):
+                await apply(target, table, [(2, None)])
             run(f"DROP TABLE shop.{storage}")
             assert await target.inspect(table.name) is None
 

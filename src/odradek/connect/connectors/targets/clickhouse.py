@@ -10,8 +10,8 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final, final
@@ -229,11 +229,12 @@ class ClickHouseTarget(RowTarget):
         copy.state, copy.state_version = state, version
 
     async def scan(self, table: Table) -> AsyncGenerator[Sequence[tuple[Key, Any]]]:
-        pages = layouts.Pages(self._database, (await self._copy(table.name)).layout)
-        row_count = _FIRST_PAGE_ROWS
+        layout = (await self._copy(table.name)).layout
+        pages, row_count = layouts.Pages(self._database, layout), _FIRST_PAGE_ROWS
         while True:
-            content = await self._run(pages.query(row_count), _CURRENT)
-            rows = self._keyed_rows(table, pages, content)
+            with self._with_remedy(self.location(table.name), layout):
+                content = await self._run(pages.query(row_count), _CURRENT)
+                rows = _keyed_rows(table, pages, content)
             yield rows
             if len(rows) < row_count:
                 return
@@ -246,15 +247,17 @@ class ClickHouseTarget(RowTarget):
         layout = (await self._copy(table.name)).layout
         pages = layouts.Pages(self._database, layout)
         query = pages.lookup([key for key in keys if _is_storable(layout, key)])
-        return self._keyed_rows(table, pages, await self._run(query, _CURRENT))
+        with self._with_remedy(self.location(table.name), layout):
+            return _keyed_rows(table, pages, await self._run(query, _CURRENT))
 
-    def _keyed_rows(self, table: Table, pages: layouts.Pages, content: bytes) -> list[tuple[Key, Any]]:
-        key_positions = table.key_positions
+    @contextmanager
+    def _with_remedy(self, location: str, layout: Layout) -> Iterator[None]:
         try:
-            return [(tuple(row[position] for position in key_positions), row) for row in pages.rows(content)]
-        except (ValueError, ProtocolViolation) as error:
-            problem = f"the storage of {self.location(table.name)} was altered by hand: {error}"
-            raise ConnectError(f"{problem}. Drop the table {pages.storage}, and the sink copies it again") from error
+            yield
+        except ConnectError as error:
+            storage = quoted(self._database, layout.storage)
+            remedy = f"If the storage of {location} was altered by hand, drop the table {storage}, and the sink copies it again"
+            raise ConnectError(f"{str(error).rstrip('.')}. {remedy}") from error
 
     def stored_form(self, table: Table) -> Callable[[Row], Any]:
         return layouts.stored_form(layouts.new_layout("", table, ""))
@@ -302,9 +305,11 @@ class ClickHouseTarget(RowTarget):
                 self._copies[new] = self._copies.pop(old)
 
     async def _flush(self) -> None:
-        for copy in self._copies.values():
+        for location, copy in self._copies.items():
             if copy.blocks:
-                await self._writer.insert_blocks(copy.layout.storage, copy.layout.field_names, copy.blocks, await self._insert_options())
+                options = await self._insert_options()
+                with self._with_remedy(location, copy.layout):
+                    await self._writer.insert_blocks(copy.layout.storage, copy.layout.field_names, copy.blocks, options)
                 copy.blocks.clear()
         self._buffered_bytes = 0
 
@@ -356,6 +361,14 @@ class ClickHouseTarget(RowTarget):
     async def _run(self, statement: str, options: Mapping[str, str] | None = None) -> bytes:
         """A statement with a state can be too long for a URL, so it is the body."""
         return await self._writer.run("", options or {}, statement.encode())
+
+
+def _keyed_rows(table: Table, pages: layouts.Pages, content: bytes) -> list[tuple[Key, Any]]:
+    key_positions = table.key_positions
+    try:
+        return [(tuple(row[position] for position in key_positions), row) for row in pages.rows(content)]
+    except (ValueError, ProtocolViolation) as error:
+        raise ConnectError(str(error)) from error
 
 
 def _is_storable(layout: Layout, key: Key) -> bool:

@@ -193,7 +193,7 @@ class Pages:
     """Reads a storage in the order of its key, so that each page starts where its index points."""
 
     def __init__(self, database: str, layout: Layout) -> None:
-        self._layout, self.storage = layout, quoted(database, layout.storage)
+        self._layout, self._storage = layout, quoted(database, layout.storage)
         self._order = [_Order(quoted(field), codec) for column in layout.key_columns for field, codec in column.fields()]
         if not has_comparable_key(layout):
             self._order = [_Order(f"toString(tuple({', '.join(part.expression for part in self._order)}))", native.BYTES)]
@@ -218,7 +218,7 @@ class Pages:
         cursor = [f"{part.expression} AS _cursor{index}" for index, part in enumerate(self._order)]
         selected = ", ".join([*map(quoted, self._layout.field_names[:-2]), *cursor])
         condition = f"NOT {DELETED} AND ({wanted})"
-        return f"SELECT {selected} FROM {self.storage} FINAL WHERE {condition} ORDER BY {order} LIMIT {row_count} FORMAT Native"
+        return f"SELECT {selected} FROM {self._storage} FINAL WHERE {condition} ORDER BY {order} LIMIT {row_count} FORMAT Native"
 
     def _after_last(self) -> str:
         """NULL sorts last."""
