@@ -17,6 +17,7 @@ LONG_FILES = (
     "tests/connect/cdc/test_cdc_",
     "tests/connect/copies/statement/",
     "tests/connect/cdc/repair/test_topic_repair.py",
+    "tests/connect/sinks/statement/",
     "tests/console/test_flow_page.py",
     "tests/console/test_pages.py",
     "tests/docs/test_first_run.py",

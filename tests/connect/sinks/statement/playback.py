@@ -313,7 +313,8 @@ class Round:
                     fault = f"{verdict} {copy.sink.kind} {copy.name} at {occasion}, after {acts}: {details}"
                     self.faults.setdefault(copy.history.seed, []).append(fault)
                     self._note(fault)
-                    # One fault should not recur in every later check.
-                    self.owner.drop(copy)
+                    # A change of the owner that was never repaired should not delay every later check.
+                    if copy.id in self.owner.unnoticed or verdict == STOPPED:
+                        self.owner.drop(copy)
         self.longest_delay_s = max(self.longest_delay_s, watch.longest_delay_s)
         self._note(f"checked {occasion}")
