@@ -53,7 +53,7 @@ def restored_image(state: ClusterState, plan: RestorePlan) -> MetadataImage:
     static_defaults = followed_defaults(Settings.of(BROKER_SETTINGS, {}))
     # The group coordinator removes the members of a partition that has no record after its stored point.
     group_points = {topic_id: topic.partitions for topic_id, topic in state.topics.items() if topic.name == _OFFSETS_TOPIC}
-    records = [
+    records: list[MetadataRecord] = [
         *inherited_defaults.following_records(image, original, [static_defaults]),
         *_config_records(state, plan),
         *original.client_quotas.records(),

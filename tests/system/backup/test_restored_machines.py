@@ -18,7 +18,8 @@ pytestmark = pytest.mark.sampled_files(one_in=5)
 @pytest.fixture
 def restore(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    write_bucket(tmp_path / "bucket")
+    # The simulator's clock is years behind.
+    write_bucket(tmp_path / "bucket", {"log.retention.ms": "-1"})
     return lambda *words: output_of("backup", "restore", "bucket", *map(str, words))
 
 
@@ -33,7 +34,7 @@ def check_cluster(directory, commands, bootstrap, voters_count):
             stack.callback(lambda process=process: print(process.output()))
             stack.callback(process.kill)
         for process in processes:
-            wait_until(lambda process=process: "serves" in process.output() or not process.is_running, "the start", timeout_s=180)
+            wait_until(lambda process=process: "stop: Ctrl-C" in process.output() or not process.is_running, "the start", timeout_s=180)
             assert process.is_running
         assert run_line(f"odradek produce orders -b {bootstrap}", b"new\n").code == 0
         assert output_of("consume", "orders", "-e", "-b", bootstrap).split() == ["a", *["b" * SIZE] * 50, "new"]
