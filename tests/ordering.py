@@ -36,6 +36,7 @@ LONG_FILES = (
     "tests/system/integration/test_recipes.py",
     "tests/system/interop/",
     "tests/system/simulation/test_clusters.py",
+    "tests/system/backup/test_restore_drill.py",
     "tests/system/standby/",
     "tests/system/streams/test_processes.py",
     "tests/tooling/test_distribution.py",
