@@ -16,8 +16,7 @@ COMMAND: Final = Entry(
             "restore a cluster or a topic as it was at one instant",
             "odradek.cli.backup.restore",
             examples=(
-                "odradek backup restore s3://backups/shop --data shop",
-                "odradek backup restore /mnt/backups --at '2 hours ago' --data test --rehearse",
+                "odradek backup restore s3://backups/shop --at '2 hours ago' --data shop",
                 "odradek backup restore s3://backups/shop --topic orders --as orders-old",
             ),
         ),
