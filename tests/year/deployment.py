@@ -71,6 +71,9 @@ class Deployment:
         self.ports |= {f"{node}-metrics": port for node, port in zip(self.nodes, _consecutive_ports(len(nodes)), strict=True)}
         self.ports |= {name: free_port() for name in (*SERVICES, "psql")}
         self.security = disk / "data.security"
+        self.bucket = disk / "backup"
+        # The last release has no backup.
+        self.has_backup = False
         self.client = {"bootstrap.servers": ",".join(f"{HOST}:{self.ports[node]}" for node in self.nodes)}
         self.done_jobs = directory / "done-jobs.txt"
         self.login = None
@@ -97,6 +100,8 @@ class Deployment:
             options += ["--set", f"{name}={value}"]
         if self.is_secured:
             options.append("--secure")
+        if self.has_backup:
+            options += ["--backup-to", self.bucket]
         ready_count = self.log("up").count("REST proxy is ready")
         self._spawn("up", "-m", "odradek", "up", *options)
         self.wait_until(lambda: self.log("up").count("REST proxy is ready") > ready_count, "the start")
@@ -111,6 +116,10 @@ class Deployment:
         path = self.directory / f"{name}.properties"
         path.write_text(format_properties(settings))
         self._spawn(name, Path(__file__).with_name("programs") / PROGRAMS[name], path, self.done_jobs)
+
+    def run_command(self, *arguments):
+        self._spawn("command", "-m", "odradek", *arguments)
+        assert self._children.pop("command").wait(TIMEOUT_S) == 0, f"the command has failed: {self.log('command')[-2_000:]}"
 
     def start(self):
         self.start_platform()
@@ -171,7 +180,7 @@ class Deployment:
         for pid in processes.children(found["up"]):
             words = processes.arguments(pid)
             if "odradek.cli.node.companion_process" in words:
-                found[next(word for word in words if word in SERVICES)] = pid
+                found[next(word for word in words if word in (*SERVICES, "backup"))] = pid
             for path in processes.open_files(pid):
                 if lock := re.search(r"/data/(node-\d/)?\.lock$", path):
                     found[(lock[1] or "node-1").rstrip("/")] = pid

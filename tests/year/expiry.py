@@ -86,8 +86,9 @@ class Expiry:
         )
 
 
-def read_all(deployment, partition):
-    with Consumer(None, deployment.client | {"auto.offset.reset": "earliest"}) as consumer:
+def read_all(deployment, partition, *, is_committed=False):
+    settings = {"auto.offset.reset": "earliest"} | ({"isolation.level": "read_committed"} if is_committed else {})
+    with Consumer(None, deployment.client | settings) as consumer:
         consumer.assign([partition])
         records, deadline = [], Deadline()
         while consumer.lag().get(partition) != 0:

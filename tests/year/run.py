@@ -3,6 +3,7 @@
 Monday   the shop writes, and every result is compared with the ledger
 Sunday   six days later: the results again, the churn, the checks of expiry, and a sample of all figures
 between  one day later: the week's events
+end      the platform's data is deleted, and restored from its backup
 """
 
 import json
@@ -13,6 +14,7 @@ from contextlib import ExitStack, closing
 
 from tests.support.database_server import DatabaseServer
 from tests.year import disk, growth, schedule
+from tests.year.backup import Backup
 from tests.year.churn import Churn
 from tests.year.clock import DAY_S, MovedClock, without_shared_memory
 from tests.year.deployment import PROGRAMS, Deployment, node_names
@@ -51,6 +53,7 @@ class Run(ExitStack):
             database = self.enter_context(DatabaseServer("postgresql"))
         path = self.enter_context(disk.mounted(directory / "disk"))
         self._deployment = deployment = Deployment(directory, path, first_source, nodes=nodes, is_secured=options.secure)
+        deployment.has_backup = first_source == source
         self.callback(deployment.kill)
         deployment.start_platform()
         self._shop = self.enter_context(Shop(deployment, database, random.Random(f"shop {options.seed}")))
@@ -58,6 +61,7 @@ class Run(ExitStack):
         self._meter = Meter(deployment)
         self._churn = self.enter_context(closing(Churn(deployment, self._shop, self._meter)))
         self._expiry = Expiry(deployment, self._shop.admin)
+        self._backup = Backup(deployment, self._shop)
         self._events = Events(deployment, self._shop, self._meter, self._clock, random.Random(f"events {options.seed}"), source)
 
     def run(self):
@@ -78,6 +82,9 @@ class Run(ExitStack):
         self._deployment.stop()
         self._report(f"the run took {self._deployment.cpu_s():.0f} CPU s")
         self._judge(plan.steady_count)
+        self._backup.restore()
+        self._check_logs()
+        self._report("the platform continues from its backup, and equals the ledger")
 
     def _week(self, week):
         shop, meter = self._shop, self._meter
@@ -86,10 +93,12 @@ class Run(ExitStack):
         with meter.operation("the shop's writes"):
             shop.write(self._options.transactions)
             shop.check()
-        self._clock.move(6 * DAY_S)
-        self._expiry.write_witness("sunday")
-        shop.check()
-        self._churn.run(week)
+        with meter.operation("a base of the backup", "backup"):
+            self._clock.move(6 * DAY_S)
+            self._expiry.write_witness("sunday")
+            shop.check()
+            self._churn.run(week)
+            self._backup.check()
         self._expiry.check()
         self._events.check_certificates()
         assert self._deployment.pids() == meter.pids, f"a process was restarted: {self._deployment.log('up')[-2_000:]}"

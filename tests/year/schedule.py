@@ -11,7 +11,7 @@ RESTARTING_SHARE = 0.4
 # A shorter run is too short for a verdict on growth, so it has one event of each kind and no steady weeks.
 FULL_WEEKS_MIN = 16
 SWITCHED_OFF = ("sql", "connect", "application", "worker")
-KILLED = ("registry", "connect", "sql", "console", "rest", "application", "worker")
+KILLED = ("registry", "connect", "sql", "console", "rest", "backup", "application", "worker")
 
 
 class Schedule(NamedTuple):

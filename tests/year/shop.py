@@ -14,8 +14,9 @@ import psycopg
 
 from odradek.client import NewTopic, Resource, ResourceType, TopicPartition, TransactionAborted
 from odradek.client.blocking import Admin, Consumer, Producer
-from tests.year.clock import now_ms
+from tests.year.clock import WEEK_S, now_ms
 from tests.year.deployment import HOST, PROGRAMS
+from tests.year.expiry import read_all
 from tests.year.ledger import ACCOUNT_COUNT, CUSTOMER_COUNT, ORDER_COUNT, RECENT_HOURS, Ledger, Payment
 
 PARTITION_COUNT = 2
@@ -165,6 +166,18 @@ class Shop(ExitStack):
         repeated_count = self._done_jobs().total() - len(ledger.jobs)
         assert may_repeat_jobs or repeated_count == self._repeated_job_count, "the queue has repeated a job without a fault"
         self._repeated_job_count = repeated_count
+
+    def check_payments(self):
+        """The topic must have the payments that retention keeps, and no others."""
+        partitions = [TopicPartition("payments", index) for index in range(PARTITION_COUNT)]
+        stored = [
+            json.loads(record.value) for partition in partitions for record in read_all(self._deployment, partition, is_committed=True)
+        ]
+        found = Counter((payment["account"], payment["cents"]) for payment in stored)
+        written = Counter((payment.account, payment.cents) for payment in self.ledger.payments)
+        retained_ms = now_ms() - WEEK_S * 1_000
+        retained = Counter((payment.account, payment.cents) for payment in self.ledger.payments if payment.paid_ms > retained_ms)
+        assert retained <= found <= written, f"the topic lacks the payments {retained - found}, and has {found - written}"
 
     def _query_copy(self, statement):
         return self._copy.execute(statement).fetchall()
