@@ -10,7 +10,7 @@ from odradek.backup.format import Entry
 from odradek.backup.names import ObjectName
 from odradek.backup.reader import HistoryReader
 from odradek.base.identifiers import TopicPartition
-from tests.simulator.backup.journals import FLIPPED, Written
+from tests.simulator.backup.journals import EXPIRING, FLIPPED, Written
 from tests.simulator.backup.points import Restored
 from tests.simulator.backup.services import Span
 from tests.simulator.checkers.history import BrokenPromise
@@ -77,6 +77,11 @@ def check_one_history(restored: Restored, partition: TopicPartition, histories: 
     found, end = list(restored.contents.records[partition]), restored.offsets[partition].end
     if not any(found == [record for record in history if record.offset < end] for history in histories):
         raise BrokenPromise(ONE_HISTORY, f"{restored.state.name} has {[(record.offset, record.value[:12]) for record in found[-12:]]}")
+
+
+def stable_partitions(restored: Restored) -> list[TopicPartition]:
+    """The users' partitions that an idle cluster does not change."""
+    return [partition for partition in restored.offsets if partition != EXPIRING and not partition.topic.startswith("__")]
 
 
 async def check_equal(guarantee: str, restored: Restored, region: Region, partitions: Sequence[TopicPartition]) -> None:

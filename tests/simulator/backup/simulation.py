@@ -5,6 +5,7 @@
 1. The applications run. Meanwhile the oldest, the newest and a random point are read from the bucket, and compared with the ledger.
 2. In some seeds, the cluster then loses committed records, to power losses or unclean elections.
 3. The faults end. Points must resume and equal the cluster, and whatever was erased must leave the bucket.
+4. In some seeds, a cluster of another size starts from a point of the first phase.
 """
 
 from __future__ import annotations
@@ -29,8 +30,9 @@ from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.metadata.backup_leases import backup_leases
 from tests.simulator.backup import checks
-from tests.simulator.backup.journals import EXPIRING, JOURNALS, TOPICS, Journals
+from tests.simulator.backup.journals import EXPIRING, TOPICS, Journals
 from tests.simulator.backup.points import Restored, read_point
+from tests.simulator.backup.restoring import check_restored_cluster
 from tests.simulator.backup.services import LEASE_MS, Contents, Machine, ServiceFaults, Span, quick_takeovers, witnessed_snapshots
 from tests.simulator.checkers.history import BrokenPromise
 from tests.simulator.machine.disk import CrashKind
@@ -41,7 +43,7 @@ from tests.simulator.standby.checks import check_consistent
 from tests.simulator.standby.faults import Faults
 from tests.simulator.standby.region import PATIENCE_S, PAUSE_S, Region, StoredRecord
 from tests.simulator.standby.shared_settings import administer, change_settings
-from tests.simulator.standby.workload import COMPACTED, PARTITIONS, Workload, create_all, create_topics
+from tests.simulator.standby.workload import COMPACTED, Workload, create_all, create_topics
 
 SECONDS_DEFAULT: Final = 8
 ENDING_S_MAX: Final = 900
@@ -73,14 +75,17 @@ class BackupPlan:
     # Those of the services and the store.
     fault_kinds: tuple[str, ...] = ()
     losses_count: int = 0
+    # Of the cluster that starts from a point, or 0 for none.
+    restored_size: int = 0
 
 
 def drawn_plan(seed: int, seconds: int) -> BackupPlan:
     rng = random.Random(f"{seed}/plan")
     interval_ms = rng.choice((300, 300, 500))
+    size = rng.choice((1, 1, 1, 3))
     return BackupPlan(
         seconds=seconds,
-        size=rng.choice((1, 1, 1, 3)),
+        size=size,
         services_count=rng.choice((1, 2, 2)),
         interval_ms=interval_ms,
         window_ms=interval_ms * rng.choice((8, 8, 15)),
@@ -92,6 +97,7 @@ def drawn_plan(seed: int, seconds: int) -> BackupPlan:
         has_cluster_faults=rng.random() < 0.7,
         fault_kinds=ServiceFaults.KINDS,
         losses_count=rng.choice((0, 0, 1, 2)),
+        restored_size=rng.choice((1, 2) if size == 3 else (0, 0, 2, 3)),
     )
 
 
@@ -125,6 +131,7 @@ class _Run:
         self._histories: list[list[StoredRecord]] = []
         self._lossy_from_ms: int | None = None
         self._lossy_points: dict[ObjectName, Restored] = {}
+        self._kept: tuple[HistoryReader, Restored] | None = None
 
     @property
     def _now_ms(self) -> int:
@@ -146,6 +153,7 @@ class _Run:
                 if plan.has_cluster_faults:
                     self._cluster_faults.cause_some(2, region)
                 await asyncio.sleep(2)
+            self._keep_point()
             self._journals.is_over, self._service_faults.is_over = True, not plan.losses_count
             await self._cluster_faults.end(region)
             await asyncio.gather(journals, self._workload.end_chain(), self._change_settings(1))
@@ -159,6 +167,11 @@ class _Run:
             for machine in self._machines:
                 await machine.stop(is_killed=True)
             self._count_objects()
+            if self._kept is not None:
+                await region.stop()
+                await check_restored_cluster(self._world, *self._kept, plan.restored_size, is_secured=plan.is_secured)
+                self.counts["restored clusters"] += 1
+                self.counts["restored clusters with an open transaction"] += self._kept[1].has_open_transaction
 
     async def _set_up(self) -> None:
         region = self._region
@@ -225,6 +238,14 @@ class _Run:
         self.counts["points after retention"] += restored.offsets[EXPIRING].start > 0
         return restored
 
+    def _keep_point(self) -> None:
+        """Copy the bucket for a later restore of a random point."""
+        reader = self._reader()
+        if self._plan.restored_size and reader is not None and reader.history.points:
+            copy = Contents()
+            copy.objects_by_name = dict(self._bucket.objects_by_name)
+            self._kept = (HistoryReader(copy, reader.history), self._check_point(reader, self._rng.choice(reader.history.points)))
+
     async def _next_point(self) -> Restored:
         called_ms = self._now_ms
         while self._now_ms < called_ms + PATIENCE_S * 1_000:
@@ -284,10 +305,8 @@ class _Run:
         await self._next_point()
         await administer(region, lambda admin: admin.delete_topics(["erased"]))
         await self._until_erased((await self._next_point()).state.name)
-        extra = [TopicPartition(topic.name, index) for topic in region.image.topics.by_id.values() for index in topic.partitions]
-        partitions = [EVENTS, TABLE, *(partition for partition in extra if partition.topic.startswith("extra"))]
-        partitions += [partition for partition in (*PARTITIONS, *JOURNALS) if partition != EXPIRING]
-        await checks.check_equal(checks.SAME_CONTENTS, await self._next_point(), region, partitions)
+        last = await self._next_point()
+        await checks.check_equal(checks.SAME_CONTENTS, last, region, checks.stable_partitions(last))
         for restored in self._lossy_points.values():
             checks.check_one_history(restored, EVENTS, self._histories)
 
