@@ -25,7 +25,7 @@ FLIPPED: Final = TopicPartition("flipped", 0)
 JOURNALS: Final = (BULK, EXPIRING, FLIPPED)
 TOPICS: Final = {
     BULK.topic: NewTopic(1, settings={"internal.segment.bytes": "8000"}),
-    EXPIRING.topic: NewTopic(1, settings={**SMALL_SEGMENTS, "retention.bytes": "1000"}),
+    EXPIRING.topic: NewTopic(1, settings={**SMALL_SEGMENTS, "retention.bytes": "3500"}),
     FLIPPED.topic: NewTopic(1, settings=COMPACTED),
 }
 
@@ -60,11 +60,13 @@ class Journals:
                 for number in count():
                     if self.is_over:
                         return
-                    partition = rng.choice((*JOURNALS, FLIPPED))
+                    partition = rng.choice((*JOURNALS, FLIPPED, FLIPPED))
                     written = self.written[partition]
                     value = f"{number}@journal".ljust(60 if partition == FLIPPED else 450, ".")
                     is_tombstone = partition == FLIPPED and rng.random() < 0.35
-                    record = StoredRecord(len(written), str(rng.randrange(8)), None if is_tombstone else value)
+                    # The keys in use keep changing, so no later record repairs a key that a point has wrong.
+                    key = str(len(written) // 5 + rng.randrange(4))
+                    record = StoredRecord(len(written), key, None if is_tombstone else value)
                     written.append(Written(record, clock.now_ms(), None))
                     result = await producer.send(partition.topic, record.value, key=record.key, partition=0)
                     assert result.offset == record.offset
@@ -73,7 +75,7 @@ class Journals:
 
     async def _administer(self, rng: random.Random) -> None:
         while True:
-            await asyncio.sleep(rng.uniform(0.5, 4))
+            await asyncio.sleep(rng.uniform(0.5, 6 if self.policy_changes_count % 2 == 0 else 2))
             if self.is_over:
                 return
             with suppress(ClientError):

@@ -254,7 +254,7 @@ class ServiceFaults:
             links = list(both_ways([machine.name], self._region.hosts))
             if kind == "slow links":
                 # The cleaner and retention then run between a snapshot and its fetches.
-                around.network.links.slow_down(links, self._rng.choice((150, 400)))
+                around.network.links.slow_down(links, self._rng.choice((50, 100, 300)))
             else:
                 around.network.links.cut(links)
             await asyncio.sleep(duration_s)

@@ -2,7 +2,7 @@
 
     python -m tests.simulator.simulate --scenario backup --seconds 8
 
-1. The applications run. Meanwhile the oldest, the newest and a random point are read from the bucket, and compared with the ledger.
+1. The applications run. Meanwhile each new point, the oldest and a random one are read from the bucket, and compared with the ledger.
 2. In some seeds, the cluster then loses committed records, to power losses or unclean elections.
 3. The faults end. Points must resume and equal the cluster, and whatever was erased must leave the bucket.
 4. In some seeds, a cluster of another size starts from a point of the first phase.
@@ -47,8 +47,8 @@ from tests.simulator.standby.workload import COMPACTED, Workload, create_all, cr
 
 SECONDS_DEFAULT: Final = 8
 ENDING_S_MAX: Final = 900
-CHECK_INTERVAL_S: Final = 0.7
-SIZES: Final = (Sizes(object_max=1_500, reusable_min=400, part=2_500), Sizes(object_max=4_000, reusable_min=1_000, part=12_000))
+CHECK_INTERVAL_S: Final = 1.0
+SIZES: Final = (Sizes(object_max=1_500, reusable_min=400, part=2_500), Sizes(object_max=4_000, reusable_min=1_000, part=12_000), Sizes())
 # These lose records, so the applications do not use them.
 EVENTS: Final = TopicPartition("events", 0)
 TABLE: Final = TopicPartition("table", 0)
@@ -116,7 +116,7 @@ class _Run:
         self._spans = spans
         self._rng = world.rng_for("operator")
         self.counts: Counter[str] = Counter()
-        settings = {"odradek.standby.lease.ms": str(LEASE_MS), "log.retention.check.interval.ms": "700"}
+        settings = {"odradek.standby.lease.ms": str(LEASE_MS), "log.retention.check.interval.ms": "700", "log.cleaner.backoff.ms": "200"}
         self._region = region = Region(world, "east", plan.size, settings, is_tiered=plan.is_tiered, is_secured=plan.is_secured)
         self._bucket = Contents()
         self._machines = [
@@ -198,6 +198,7 @@ class _Run:
         return self._spans[name.writer, name.time_ms]
 
     async def _keep_checking(self) -> None:
+        checked: set[ObjectName] = set()
         while True:
             await asyncio.sleep(self._rng.random() * 2 * CHECK_INTERVAL_S)
             for machine in self._machines:
@@ -210,7 +211,8 @@ class _Run:
             self._check_window(points)
             for name in points:
                 checks.check_objects_listed(reader, name)
-            for name in sorted({points[0], self._rng.choice(points), points[-1]}) if points else ():
+            for name in sorted({points[0], self._rng.choice(points), *(set(points) - checked)}) if points else ():
+                checked.add(name)
                 self._check_point(reader, name)
 
     def _check_window(self, listed: list[ObjectName]) -> None:

@@ -12,6 +12,7 @@ from unittest.mock import patch
 from odradek.backup import bases, expiry, fetching
 from odradek.backup.chain import Chain
 from odradek.backup.names import DATA, PART, ObjectName
+from odradek.backup.packing import Sizes
 from odradek.backup.source import Taken
 from odradek.backup.store import Store
 from odradek.backup.writer import Writer
@@ -128,7 +129,7 @@ BROKEN_BY: Mapping[Plant, tuple[str, BackupPlan]] = {
     credits_are_backed_up_later_than_debits: (WHOLE_TRANSACTIONS, CALM),
     transfers_are_backed_up_later_than_their_offsets: (OFFSETS_MATCH, CALM),
     batches_after_the_first_of_a_response_are_dropped: (checks.SAME_RECORDS, CALM),
-    gaps_do_not_void_a_snapshot: (checks.SAME_RECORDS, replace(KILLS, fault_kinds=("slow links",))),
+    gaps_do_not_void_a_snapshot: (checks.SAME_RECORDS, BackupPlan(fault_kinds=("slow links",), pause_ms_max=20, sizes=Sizes())),
     lease_keeps_no_tombstones: (checks.STAYS_DELETED, KILLS),
     successor_forgets_the_earlier_entries: (checks.RESTORABLE, KILLS),
     window_has_only_two_points: (checks.WHOLE_WINDOW, CALM),
