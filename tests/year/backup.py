@@ -35,6 +35,8 @@ class Backup:
         deployment.run_command("backup", "restore", deployment.bucket, "--data", "data", "--nodes", len(deployment.nodes))
         deployment.start()
         self._shop.check()
+        # A restore fences every transactional producer.
+        self._shop.start_payer()
         self._shop.write()
         self._shop.check_payments()
         self._shop.check()

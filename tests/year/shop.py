@@ -46,7 +46,7 @@ class Shop(ExitStack):
         self.admin.create_topics(dict.fromkeys(("payments", "balances", "jobs"), NewTopic(PARTITION_COUNT))).all()
         self._create_database()
         # These clients live for the whole run, so their ids expire whenever they are idle for long enough.
-        self._payer = self.enter_context(Producer(None, deployment.client, transactional_id="payer"))
+        self.start_payer()
         self._dispatcher = self.enter_context(Producer(None, deployment.client))
         reading = {"isolation.level": "read_committed", "auto.offset.reset": "earliest"}
         self._reader = self.enter_context(Consumer(None, deployment.client | reading))
@@ -67,6 +67,9 @@ class Shop(ExitStack):
             deployment.sql(f"CREATE MATERIALIZED VIEW {name} AS {query}")
         for relation in ("shop.orders", "revenue", "spending"):
             deployment.sql(f"CREATE SINK copy_of_{relation.rpartition('.')[2]} FROM {relation} INTO '{url}/copy'")
+
+    def start_payer(self):
+        self._payer = self.enter_context(Producer(None, self._deployment.client, transactional_id="payer"))
 
     def _connect(self, name):
         database = self._database

@@ -9,7 +9,7 @@ from dataclasses import replace
 from functools import partial
 from unittest.mock import patch
 
-from odradek.backup import bases, expiry, fetching
+from odradek.backup import bases, expiry, fetching, restore
 from odradek.backup.chain import Chain
 from odradek.backup.names import DATA, PART, ObjectName
 from odradek.backup.packing import Sizes
@@ -17,6 +17,7 @@ from odradek.backup.source import Taken
 from odradek.backup.store import Store
 from odradek.backup.writer import Writer
 from odradek.metadata import standby_offsets
+from odradek.metadata.image import EMPTY_IMAGE
 from odradek.storage.tiered.store import StoreError
 from tests.simulator.backup import checks
 from tests.simulator.backup.simulation import BackupPlan, simulate_backup
@@ -121,6 +122,11 @@ def truncations_are_not_stored() -> AbstractContextManager[object]:
     return patch.object(Chain, "truncate", lambda self, offsets: None)
 
 
+def restore_drops_the_acls() -> AbstractContextManager[object]:
+    restored_image = restore.restored_image
+    return patch.object(restore, "restored_image", lambda *arguments: replace(restored_image(*arguments), acls=EMPTY_IMAGE.acls))
+
+
 # The guarantee that each bug breaks, and a plan in which that shows soon.
 BROKEN_BY: Mapping[Plant, tuple[str, BackupPlan]] = {
     point_has_the_previous_offsets: (checks.NOTHING_MISSING, CALM),
@@ -138,5 +144,6 @@ BROKEN_BY: Mapping[Plant, tuple[str, BackupPlan]] = {
     base_keeps_the_objects_of_deleted_topics: (checks.ERASED, CALM),
     store_calls_are_not_retried: (checks.RESUMES, replace(CALM, fault_kinds=("store outages",))),
     truncations_are_not_stored: (checks.ONE_HISTORY, replace(CALM, seconds=2, losses_count=2)),
+    restore_drops_the_acls: (checks.SAME_CLUSTER, replace(CALM, is_secured=True, restored_size=2)),
 }
 PLANTED_BACKUP_BUGS: Mapping[Plant, Scenario] = {plant: partial(simulate_backup, plan=plan) for plant, (_, plan) in BROKEN_BY.items()}

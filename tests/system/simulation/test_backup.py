@@ -35,6 +35,7 @@ def test_seed_that_has_failed_is_clean(kept):
         ("expired leases", BackupPlan(fault_kinds=("kills",))),
         ("losses of committed records", BackupPlan(seconds=2, losses_count=1)),
         ("unclean elections", BackupPlan(seconds=2, size=3, losses_count=1)),
+        ("restored clusters with an open transaction", BackupPlan(seconds=2, restored_size=3)),
         ("reused objects", BackupPlan(seconds=2, is_tiered=True)),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
