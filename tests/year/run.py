@@ -93,8 +93,9 @@ class Run(ExitStack):
         with meter.operation("the shop's writes"):
             shop.write(self._options.transactions)
             shop.check()
+        # libfaketime also moves the CPU clocks, so no operation may include this.
+        self._clock.move(6 * DAY_S)
         with meter.operation("a base of the backup", "backup"):
-            self._clock.move(6 * DAY_S)
             self._expiry.write_witness("sunday")
             shop.check()
             self._churn.run(week)
