@@ -26,6 +26,7 @@ LONG_FILES = (
     "tests/sql/runtime/databases/test_real_databases.py",
     "tests/sql/serving/sessions/test_materialized_views.py",
     "tests/sql/serving/subscriptions/test_histories.py",
+    "tests/system/backup/",
     "tests/system/deployment/",
     "tests/system/hosts/test_sample.py",
     "tests/system/integration/cluster/test_copied_folders.py",

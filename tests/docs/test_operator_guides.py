@@ -10,6 +10,7 @@ import httpx
 import pytest
 
 from tests.console.harness import started
+from tests.docs.guide_text import fragment_with
 from tests.docs.test_documents import text_of
 from tests.support.odradek_node import free_port
 from tests.support.polling import TIMEOUT_S, wait_until
@@ -73,7 +74,7 @@ def test_cluster_has_three_brokers():
 def test_node_serves_metrics_compacts_and_is_restored():
     port = str(free_port())
     up, curl = (line.replace("9308", port) for line in opening_commands("monitoring"))
-    copy, restore = opening_commands("backup")
+    copy, restore = fragment_with(text_of("docs/backup.md"), "cp -a").splitlines()
 
     with running(f"{up} --data data --set log.cleaner.backoff.ms=100") as address:
         for line in opening_commands("compaction"):

@@ -25,20 +25,21 @@ class BackupFolder:
     def __init__(self, bucket: Bucket, directory: Path) -> None:
         self._bucket = bucket
         self._directory = directory
+        self._is_new = False
 
     def prepare(self, cluster_id: str, has_points: bool) -> None:
-        """Create the cluster's subfolder, unless the cluster has stored points in it. Raises StoreRefused."""
-        subfolder = self._subfolder(history_name(cluster_id, 0))
+        """Create the folder, unless the cluster has stored points in it. Raises StoreRefused."""
+        self._is_new = not has_points
         if has_points:
-            self._require(subfolder)
-            return
-        try:
-            self._directory.mkdir(OWNER_ONLY, parents=True, exist_ok=True)
-            subfolder.mkdir(OWNER_ONLY, exist_ok=True)
-        except OSError as error:
-            raise StoreRefused(f"cannot create the backup's folder {error.filename}: {error.strerror}") from error
+            self._require(self._subfolder(history_name(cluster_id, 0)))
+        else:
+            _create(self._directory)
 
     def put(self, name: str, chunks: Iterator[bytes], size: int) -> None:
+        # Not in `prepare`, because a rehearsal must leave no trace in the original's folder.
+        if self._is_new:
+            _create(self._subfolder(name))
+            self._is_new = False
         self._require(self._subfolder(name))
         self._bucket.put(name, chunks, size)
 
@@ -68,3 +69,10 @@ class BackupFolder:
                 f"the backup's folder {subfolder} is not available on this machine ({error.strerror}); mount its volume, or if it is "
                 f"lost, start a new copy with `odradek backup forget {shlex.quote(str(self._directory))} --force`"
             ) from error
+
+
+def _create(folder: Path) -> None:
+    try:
+        folder.mkdir(OWNER_ONLY, parents=True, exist_ok=True)
+    except OSError as error:
+        raise StoreRefused(f"cannot create the backup's folder {error.filename}: {error.strerror}") from error

@@ -1,12 +1,16 @@
 """`odradek up --backup-to` and the commands around it, on real processes."""
 
 import json
+import os
 import shutil
+import signal
 import stat
+from pathlib import Path
 
 import pytest
 import zstandard
 
+from benchmarks.brokers.processes import process_tree
 from odradek.backup.format import PREFIX
 from odradek.cli.node.security_folder import current_secret, security_folder_of
 from tests.support.odradek_node import free_port
@@ -46,6 +50,16 @@ def contents_of(folder):
     contents = [path.read_bytes() for path in folder.rglob("*") if path.is_file()]
     headers = [content[PREFIX.size :][: PREFIX.unpack_from(content)[2]] for content in contents if content.startswith(b"ODRB")]
     return b"".join([*contents, *map(zstandard.decompress, headers)])
+
+
+def backup_process_id(region):
+    process_ids = process_tree(region.process.process_id)
+    (process_id,) = [number for number in process_ids if b"\0backup\0" in Path(f"/proc/{number}/cmdline").read_bytes()]
+    return process_id
+
+
+def voters_count(region):
+    return sum(node["role"] != "observer" for node in json.loads(region.run("quorum", "describe", "-o", "json"))["nodes"])
 
 
 def save_context(region):
@@ -168,6 +182,26 @@ def test_two_clusters_and_two_histories_share_a_bucket_without_overwriting(tmp_p
 
         wait_for_points(4)
     assert {path: path.read_bytes() for path in before} == before
+    assert run_line("odradek backup verify bucket").code == 0
+
+
+def test_one_machine_writes_and_another_takes_over_and_a_killed_service_is_restarted(tmp_path):
+    with Region(tmp_path, "a") as first, Region(tmp_path, "b") as second, Region(tmp_path, "c") as third:
+        machines = [first, second, third]
+        words = ["--backup-to", "bucket", "--log-level", "odradek.backup=INFO", "--host", "127.0.0.1"]
+        first.start(*words)
+        wait_for_points()
+        for machine in (second, third):
+            machine.start(*words, "--join", first.bootstrap)
+            wait_for_output(machine.process, "another service writes this backup")
+
+        os.kill(backup_process_id(second), signal.SIGKILL)
+        wait_for_output(second.process, "the backup is written at")
+        wait_until(lambda: voters_count(first) == 3, "three voters")
+        first.process.stop()
+
+        wait_until(lambda: sum("the backup has started" in machine.process.output() for machine in machines[1:]) == 1, "a new writer")
+        wait_until(lambda: len({path.name.split("-")[1] for path in tmp_path.glob("bucket/*/*/*.point")}) == 2, "its point")
     assert run_line("odradek backup verify bucket").code == 0
 
 

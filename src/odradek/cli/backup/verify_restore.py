@@ -115,7 +115,7 @@ def _report(options: argparse.Namespace, state: ClusterState, differences: list[
         partitions_count = sum(len(topic.partitions) for topic in state.topics.values())
         lines = [f"restored {what}, and compared its {counted(partitions_count, 'partition')} with the bucket"]
         if comparison is not None:
-            deleted = f"; {counted(comparison.deleted_count, 'partition')} no longer exist" if comparison.deleted_count else ""
+            deleted = f", without {counted(comparison.deleted_count, 'deleted partition')}" if comparison.deleted_count else ""
             lines.append(f"compared {counted(comparison.records_count, 'record')} with the cluster{deleted}")
         lines += [f"  {difference}" for difference in differences]
     if not differences:
