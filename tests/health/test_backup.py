@@ -39,10 +39,10 @@ def test_long_interval_is_not_stale():
 def test_summary_counts_the_histories_that_never_expire():
     summary = backup_summary(replace(HEALTHY, other_histories_count=2))
 
-    assert summary == "last point 3.2 s old in s3://b, 2 other histories that it does not expire"
+    assert summary == "last point 3.2 s old, 2 other histories never expire, in s3://b"
 
 
 def test_doctor_reports_a_backup_and_no_standby():
     (finding,) = standby_findings(StandbyStatus(cluster_id="east", role="primary", backups=(HEALTHY,)), 0)
 
-    assert finding.what == "backup: last point 3.2 s old in s3://b"
+    assert finding.what == "backup: last point 3.2 s old, in s3://b"

@@ -31,12 +31,13 @@ async def check_backup(readings: Readings, line: Line) -> None:
 
 def backup_summary(backup: BackupStatus) -> str:
     parts = ["no point yet" if backup.point_age_ms is None else f"last point {age_text(backup.point_age_ms)} old"]
-    if backup.url:
-        parts[0] += f" in {backup.url}"
     if not backup.is_running:
         parts.append("stopped")
     if backup.other_histories_count:
-        parts.append(f"{counted(backup.other_histories_count, 'other history', 'other histories')} that it does not expire")
+        parts.append(counted(backup.other_histories_count, "other history never expires", "other histories never expire"))
+    # The screen truncates a long line.
+    if backup.url:
+        parts.append(f"in {backup.url}")
     return ", ".join(parts)
 
 
