@@ -99,8 +99,7 @@ class Verification:
         return self._with_last_point_traced(third, findings)
 
     def _list(self, name: str) -> History:
-        histories = retrying(lambda bucket: histories_in(bucket.objects()), self._sleep)(self._bucket)
-        return histories.get(name, History(name))
+        return listed_histories(self._bucket, self._sleep).get(name, History(name))
 
     def _read(self, history: History, names: Iterable[ObjectName]) -> None:
         reader = HistoryReader(self._bucket, history)
@@ -207,6 +206,13 @@ class Verification:
                 findings.damages.append(Damage(str(last.last), f"cannot be restored: {error}"))
                 findings.spans[-1] = last._replace(is_intact=False)
         return findings
+
+
+def listed_histories(bucket: Bucket, sleep: Callable[[float], None]) -> dict[str, History]:
+    def list_once(source: Bucket) -> dict[str, History]:
+        return histories_in(source.objects())
+
+    return retrying(list_once, sleep)(bucket)
 
 
 def _has_any(sequences: Sequence[int], run: Run) -> bool:
