@@ -5,9 +5,11 @@ import asyncio
 import pytest
 
 from odradek.broker.standby.accepted_gaps import MARKER
+from odradek.broker.standby.copies import Copies
 from odradek.broker.tiering.tiered_storage import TieredStorage
 from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.standby.log_comparison import stored_gaps
+from odradek.standby.progress import AHEAD
 from tests.broker.standby.pair import ORDERS, Pair, numbered, promote, restart, values_in, write
 from tests.broker.standby.test_following import TIERED
 from tests.simulator.machine.disk import CrashKind
@@ -213,6 +215,34 @@ def test_gap_that_another_replica_has_filled_halts_no_standby(is_marked):
         await pair.west.catch_up()
 
         assert await values_in(pair.west) == VALUES[50:]
+
+    pair.run(scenario)
+
+
+def test_rejoin_is_not_halted_by_a_broker_whose_metadata_is_from_before_it(monkeypatch):
+    pair = Pair()
+    report, halting_reports = Copies.report, []
+
+    def outdated_report(self, query):
+        """Repeat the report that has halted the standby, as a broker does that has not learned of the halt yet."""
+        if halting_reports:
+            return halting_reports.pop()
+        current = report(self, {"gaps": query["gaps"]})
+        if any(AHEAD in row for row in current["partitions"]):
+            halting_reports.append(current)
+        return current
+
+    monkeypatch.setattr(Copies, "report", outdated_report)
+
+    async def scenario():
+        await pair.start(orders=NewTopic(1, settings=SMALL_SEGMENTS))
+        await write_values(pair)
+        await lose_segments(pair.east.nodes, 1)
+        await pair.east.start()
+        await pair.west.until("halt", lambda status: status.is_halted)
+        assert halting_reports
+
+        await check_halt_and_rejoin(pair)
 
     pair.run(scenario)
 

@@ -13,6 +13,8 @@ FORMERLY_FAILING_SEEDS = (
     581230199,
     # A rejoin saved the records of an earlier history from a remote segment, instead of the log's.
     581230337,
+    # A broker with outdated metadata repeated its report after a rejoin, which halted the standby again.
+    904417055,
 )
 
 

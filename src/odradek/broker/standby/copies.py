@@ -333,6 +333,7 @@ class Copies:
             self._unreported.mark_all()
             self._wake.set()
         report: Json = {"token": self._token, "settings": self.settings, "saving_number": self._saving_number, "is_full": self._is_full}
+        report["lease_id"] = standby_state(self._parts.image).lease_id
         report["gaps"] = [[partition.topic_id.hex(), partition.index] for partition in self.roles.gaps.copies]
         if "since" not in query:
             return report | {"partitions": self._rows_of(self._parts.partitions)}

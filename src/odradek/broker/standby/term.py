@@ -136,7 +136,9 @@ class TermContext:
 
         brokers = self._parts.image.cluster.brokers
         await asyncio.gather(*(query(broker_id) for broker_id in sorted(brokers) if not brokers[broker_id].is_fenced))
-        return reports
+        # A rejoin ends the lease. A broker that has not applied that yet still reports what it has found before. 0.6.0 names no lease.
+        lease_id = self.state.lease_id
+        return {broker_id: report for broker_id, report in reports.items() if report.get("lease_id", lease_id) == lease_id}
 
     @property
     def sibling_links(self) -> dict[str, StandbyLink]:
