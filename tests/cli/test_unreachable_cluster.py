@@ -20,6 +20,7 @@ from tests.support.shell_line import run_line
 
 # What asks for a broker later, or never.
 NOT_ASKED = {
+    "backup restore": "it reads its bucket first",
     **{f"cluster secret {verb}": "it reads its security folder first" for verb in ("use", "retire", "cancel", "status")},
     "connect try": "it reads its connector first",
     "console": "it starts, and its pages report the outage",
@@ -38,6 +39,9 @@ NOT_ASKED = {
 }
 # Where the first example does not ask a cluster, or listens at a port that somebody may have.
 LINES = {
+    # With the example's bucket and no keys, the store's library would request credentials from the instance metadata service.
+    "backup run": "odradek backup run bucket",
+    "backup verify": "odradek backup verify bucket --compare",
     "generate": "odradek generate clicks --to clicks -n 1",
     "connect run": "odradek connect run --port 0",
     "registry": "odradek registry --port 0",

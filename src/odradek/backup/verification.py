@@ -226,5 +226,4 @@ def _spans(intact: dict[ObjectName, bool]) -> list[Span]:
 
 
 def _baseless_count(history: History) -> int:
-    first_sequence = min((base.sequence for base in history.bases), default=0)
-    return sum(name.kind == POINT and name.sequence <= first_sequence for name in history.entries.values())
+    return sum(name.kind == POINT for name in history.entries.values()) - len(history.points)

@@ -203,7 +203,7 @@ def test_group_is_counted_once_while_two_coordinators_report_it(tmp_path):
 
 def test_each_service_condition_fires_exactly_its_alert(tmp_path):
     def case(name, samples):
-        minutes = 62 if name in ("CompactionHeldBack", "StandbyWithoutPoint") else 3
+        minutes = {"CompactionHeldBack": 62, "StandbyWithoutPoint": 62, "BackupWithoutPoint": 62, "BackupPointOld": 8}.get(name, 3)
         series = [{"series": one, "values": f"{good} {good}" + f" {bad}" * minutes} for one, (good, bad) in samples.items()]
         expected = {"1m": [], f"{minutes}m": [{"labels": f'{{alertname="Odradek{name}"}}', "value": 1}]}
         firing = 'sum by (alertname) (ALERTS{alertstate="firing"})'

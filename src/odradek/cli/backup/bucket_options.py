@@ -64,8 +64,11 @@ def store_address(url: str, store_options: Sequence[str], environment: Mapping[s
     return address
 
 
-def bucket_of(options: argparse.Namespace) -> Bucket:
-    """This does not contact the store."""
+def bucket_of(options: argparse.Namespace, *, may_be_new: bool = False) -> Bucket:
+    """This does not contact an object store."""
+    folder = folder_of(options.url)
+    if folder is not None and not may_be_new and not folder.exists():
+        raise CommandFailed(f"the backup's folder {folder} does not exist", help_line="check the path, or mount its volume")
     with backup_failures():
         return open_bucket(store_address(options.url, options.store_option), RealFileSystem())
 

@@ -68,7 +68,7 @@ def run_service(options: argparse.Namespace, report: Callable[[str], None] | Non
     """`report` is set under `odradek up`, and replaces the ready line."""
     if not INTERVAL_MS_MIN <= options.interval <= options.window:
         raise CommandFailed(f"--interval must be between {INTERVAL_MS_MIN}ms and --window", code=ExitCode.WRONG_USAGE)
-    bucket = bucket_of(options)
+    bucket = bucket_of(options, may_be_new=True)
     threads = ThreadPoolExecutor(THREADS, "backup")
     settings = Settings(url=options.url, bucket=bucket, threads=threads, interval_ms=options.interval, window_ms=options.window)
     if (directory := folder_of(options.url)) is not None:

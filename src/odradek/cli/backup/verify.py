@@ -43,10 +43,10 @@ def run(options: argparse.Namespace) -> int:
     if options.at is not None and not restores:
         raise CommandFailed("--at applies only to --restore and --compare", code=ExitCode.WRONG_USAGE)
     print_zone_notes(None if options.at is None else options.at.position)
-    bucket = bucket_of(options)
     if options.compare:
         # A wrong address should not be reported only after the whole bucket was read.
         cluster_status(options)
+    bucket = bucket_of(options)
     threads = ThreadPoolExecutor(THREADS, "verify")
     try:
         with backup_failures():
