@@ -21,13 +21,14 @@ from msgspec.structs import replace
 
 from odradek.backup.batches import retrying
 from odradek.backup.errors import DamagedObject
-from odradek.backup.histories import History, choose_point, histories_in
+from odradek.backup.histories import History, choose_point
 from odradek.backup.names import ObjectName
 from odradek.backup.original_check import has_advanced, observation_ms, replaced_histories
 from odradek.backup.reader import ClusterState, HistoryReader
 from odradek.backup.restore import Restore
 from odradek.backup.restore_plan import RestorePlan, new_plan
 from odradek.backup.restored_metadata import image_checksum
+from odradek.backup.verification import listed_histories
 from odradek.base.allocator_tuning import keep_freed_memory
 from odradek.base.clock import SystemClock
 from odradek.base.errors import StorageFailure
@@ -209,7 +210,7 @@ def _other_restore(target: Target, difference: str) -> CommandFailed:
 
 
 def _listed(bucket: Bucket) -> dict[str, History]:
-    return retrying(lambda source: histories_in(source.objects()), time.sleep)(bucket)
+    return listed_histories(bucket, time.sleep)
 
 
 def _secret_ids(reader: HistoryReader, state: ClusterState) -> set[str]:
