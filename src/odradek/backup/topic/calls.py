@@ -10,7 +10,7 @@ from odradek.base.identifiers import TopicPartition, Uuid
 from odradek.client.admin.core.offset_calls import AT_LEADER
 from odradek.client.admin.core.topic_calls import CreateTopics, NewTopic
 from odradek.client.connection.core.keyed_call import ApiResult, Ask
-from odradek.client.connection.core.lookups import ControllerLookup, LeaderLookup
+from odradek.client.connection.core.lookups import ControllerLookup, Leader, LeaderLookup
 from odradek.protocol.message import Message
 from odradek.protocol.messages.create_topics import CreateTopicsResponse
 from odradek.protocol.messages.init_producer_id import InitProducerIdRequest, InitProducerIdResponse
@@ -45,8 +45,11 @@ class NewProducerId:
 class AppendBatches:
     """Appends one batch to each of some partitions of one topic. The value is the batch's base offset."""
 
-    def __init__(self, topic_id: Uuid, batches: Mapping[TopicPartition, bytes]) -> None:
-        self.lookup = LeaderLookup()
+    def __init__(
+        self, topic_id: Uuid, batches: Mapping[TopicPartition, bytes], leaders: dict[TopicPartition, Leader] | None = None
+    ) -> None:
+        """`leaders` carries the lookups from one call to the next."""
+        self.lookup = LeaderLookup(leaders)
         self._topic_id = topic_id
         self._batches = batches
 

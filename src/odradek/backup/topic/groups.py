@@ -108,9 +108,10 @@ def _merge(commits: _Commits, transaction: _Commits) -> None:
 async def share_groups(point: Point, topic_id: Uuid) -> list[GroupOffsets]:
     """The start offsets. No API sets the state of single records after them."""
     starts: dict[tuple[str, int], int] = {}
+    encoded_id = bytes(topic_id)
     async for _, batch, _ in point.batches(SHARE_GROUP_STATE_TOPIC):
         for record in decode_records(batch):
-            if topic_id not in (record.key or b""):
+            if encoded_id not in (record.key or b""):
                 continue
             decoded = decode_record(share_records.RECORD_TYPES, record.key, record.value)
             if decoded is None or not isinstance(decoded.key, ShareSnapshotKey | ShareUpdateKey) or decoded.key.topic_id != topic_id:

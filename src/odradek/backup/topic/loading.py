@@ -20,6 +20,7 @@ from odradek.base.identifiers import LATEST_TIMESTAMP, TopicPartition
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.offset_calls import ListOffsets
 from odradek.client.connection.core.cluster import TopicDescription
+from odradek.client.connection.core.lookups import Leader
 from odradek.client.connection.requester import Deadline
 from odradek.records.batch import parse_header
 from odradek.records.header import SEQUENCE_MAX
@@ -37,6 +38,7 @@ class Loader:
         self._marker = marker
         self._on_progress = on_progress
         self._queues: dict[TopicPartition, deque[Outgoing]] = {}
+        self._leaders: dict[TopicPartition, Leader] = {}
         self._queued_bytes = 0
         self._written_count = 0
 
@@ -56,6 +58,8 @@ class Loader:
             await self._queue(partition, rebatcher.flush())
         while self._queues:
             await self._send()
+        # No response shows a record after a partition's last batch, which could be a duplicate from a concurrent restore.
+        await self._written_ends(partitions)
 
     async def _written_ends(self, partitions: Sequence[TopicPartition]) -> dict[TopicPartition, int]:
         ends = (await self._admin.requester.ask(ListOffsets(LATEST_TIMESTAMP), partitions, Deadline.after(TIMEOUT_S))).all()
@@ -79,7 +83,7 @@ class Loader:
     async def _send(self) -> None:
         sent = {partition: queue.popleft() for partition, queue in self._queues.items()}
         self._queues = {partition: queue for partition, queue in self._queues.items() if queue}
-        call = AppendBatches(self._target.topic_id, {partition: batch.content for partition, batch in sent.items()})
+        call = AppendBatches(self._target.topic_id, {partition: batch.content for partition, batch in sent.items()}, self._leaders)
         offsets = (await self._admin.requester.ask(call, sent, Deadline.after(TIMEOUT_S))).all()
         for partition, batch in sent.items():
             if offsets[partition] != batch.offset:

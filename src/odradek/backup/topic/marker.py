@@ -21,6 +21,7 @@ from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.offset_calls import ListOffsets
 from odradek.client.admin.core.record_calls import ReadBatches
 from odradek.client.admin.core.topic_calls import NewTopic
+from odradek.client.connection.agreed_metadata import agreed_topics
 from odradek.client.connection.core.cluster import NO_LEADER, TopicDescription
 from odradek.client.connection.requester import Deadline
 from odradek.client.errors import BrokerError, OperationTimedOut
@@ -31,6 +32,8 @@ from odradek.records.builder import encode_batch
 SUFFIX: Final = ".restore-incomplete"
 # Long enough for a failover.
 TIMEOUT_S: Final = 120.0
+# A broker that does not know a topic yet rejects requests for it. One that stays unreachable does not hold the restore up.
+AGREEMENT_S_MAX: Final = 15.0
 POLL_S: Final = 0.1
 
 
@@ -101,11 +104,17 @@ async def described(admin: AdminClient, name: str) -> TopicDescription | None:
 
 
 async def until_led(admin: AdminClient, name: str) -> TopicDescription:
-    """Wait until every partition of a topic that was just created has a leader."""
-    deadline = Deadline.after(TIMEOUT_S)
+    """Wait until every partition of a topic that was just created has a leader, and the brokers know that."""
+    deadline, agreement = Deadline.after(TIMEOUT_S), Deadline.after(AGREEMENT_S_MAX)
     while deadline.remaining_s() > 0:
         topic = await described(admin, name)
-        if topic is not None and topic.partitions and all(found.leader_id != NO_LEADER for found in topic.partitions.values()):
-            return topic
+        if topic is not None and _is_led(topic):
+            is_known = await agreed_topics(admin.requester.pool, {name: topic})
+            if is_known or agreement.remaining_s() == 0:
+                return topic
         await asyncio.sleep(POLL_S)
     raise OperationTimedOut(f'a partition of "{name}" has had no leader for {TIMEOUT_S:.0f} s')
+
+
+def _is_led(topic: TopicDescription) -> bool:
+    return bool(topic.partitions) and all(partition.leader_id != NO_LEADER for partition in topic.partitions.values())

@@ -172,6 +172,7 @@ class TopicRestore:
             if error.code != ErrorCode.TOPIC_ALREADY_EXISTS:
                 raise
             # A client has created it, or the response to the first attempt was lost.
+            await until_led(admin, name)
             if not await self._is_loading():
                 await admin.delete_topics([marker_topic(name)])
                 raise _exists(name) from error
