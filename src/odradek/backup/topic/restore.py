@@ -100,8 +100,8 @@ class TopicRestore:
     async def plan(self) -> Plan:
         request = self._request
         await self._reject_internal()
-        marker = await read_marker(self._admin, request.target)
         existing = await described(self._admin, request.target)
+        marker = await read_marker(self._admin, request.target)
         resumed = None if existing is None else await self._resumable(existing, marker)
         if resumed is None:
             point, warnings = self._points.choose(request.topic, request.at_ms, request.history)
