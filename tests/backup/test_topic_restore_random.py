@@ -20,9 +20,8 @@ SETTINGS = {"producer.id.expiration.check.interval.ms": "2000"}
 
 async def write_randomly(site, rng):
     async with AsyncExitStack() as stack:
-        producers = []
-        for codec in ("none", "lz4", "zstd"):
-            producers.append(await stack.enter_async_context(site.east.producer({"transactional.id": codec, "compression.type": codec})))
+        settings = [{"transactional.id": codec, "compression.type": codec} for codec in ("none", "lz4", "zstd")]
+        producers = [await stack.enter_async_context(site.east.producer(own)) for own in settings]
         plain = await stack.enter_async_context(site.east.producer())
         in_transaction = []
         for _ in range(60):
