@@ -23,6 +23,10 @@ NOT_COMPARED: Final = {
 }
 # These replace the examples of a command, which would use a fixed port, or a library that opens its own sockets.
 REPLACED_EXAMPLES: Final = {
+    "backup run": ["backup run bucket"],
+    "backup restore": ["backup restore bucket --data restored --yes", "backup restore bucket --topic orders --as orders-old --yes"],
+    "backup list": ["backup list bucket"],
+    "backup verify": ["backup verify bucket"],
     "follow": ["follow postgresql://app@{dead}/shop --password-file secret.txt"],
     "tier check": ["tier check --store file:///dev/null/missing"],
     "schema import": ["schema import schemas.log --yes"],
