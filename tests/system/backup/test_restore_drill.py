@@ -257,6 +257,10 @@ def event_ids(platform):
     return {json.loads(event)["after"]["id"] for _, event in platform.committed("plain.public.events")}
 
 
+def stored_event_offsets(platform):
+    return {offset for key, offset in platform.committed("connect-offsets") if key.startswith('["events"')}
+
+
 @pytest.mark.sampled_files(one_in=5)
 @pytest.mark.timeout(1_500)
 def test_platform_continues_on_three_nodes_after_its_folder_is_deleted(tmp_path, monkeypatch):
@@ -281,6 +285,9 @@ def test_platform_continues_on_three_nodes_after_its_folder_is_deleted(tmp_path,
             before_point = list(drill.acknowledged)
             drill.wait_for_point()
             lost.suspend_backup()
+            # Once a minute, the plain source stores its offset, and could then confirm it to PostgreSQL.
+            at_point = stored_event_offsets(lost)
+            wait_until(lambda: stored_event_offsets(lost) - at_point, "a later source offset", timeout_s=WAIT_S)
             drill.wait_for_new_work(lost)
             after_point = drill.acknowledged[-1]
             lost.process.kill()
