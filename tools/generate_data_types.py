@@ -71,7 +71,7 @@ the unit of its `TIMESTAMP`, `TIME` or `DATE` column. A `BIGINT` column has the 
 
 Connect and SQL number Protobuf fields by position, so a dropped column shifts the later ones. If both versions count from 1 without gaps
 and their common names have shifted in order, fields therefore match by name.
-A [warning](reference/serializers.md#messages) shows which rule applied.
+A [warning](reference/messages.md#serializers) shows which rule applied.
 
 ## Java's primitive serdes
 
