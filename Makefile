@@ -28,7 +28,7 @@ ifdef FOLDER
 # Every folder below tests that has tests in it or below it.
 FOLDERS := $(shell cd tests && find . -name 'test_*.py' | awk -F/ '{ folder = $$2; for (i = 3; i <= NF; i++) { print folder; folder = folder "/" $$i } }' | sort -u)
 endif
-GENERATORS := tools.generate_protocol tools.generate_compatibility tools.generate_settings tools.generate_connectors tools.generate_reference tools.generate_sql_functions tools.generate_data_types tools.generate_commands tools.generate_licenses
+GENERATORS := tools.generate_protocol tools.generate_compatibility tools.generate_settings tools.generate_connectors tools.generate_reference tools.generate_sql_functions tools.generate_data_types tools.generate_commands tools.generate_limits tools.generate_licenses
 # The slowest comes first, so that `make -j2` runs the others alongside it.
 CHECKS := check-types check-types-darwin check-layers check-generated check-format check-lint
 
