@@ -5,7 +5,7 @@
 
 Each load runs at a fixed low rate for its CPU time per operation, and then at rising rates until its p99 exceeds 100 ms, or 1 s for
 transactions. Every result is saved as it arrives, and a load that fails does not stop the others. The exit code is then 1.
-Run it on a quiet machine. docs/performance.md describes the method.
+Run it on a quiet machine. benchmarks/README.md describes the method.
 """
 
 from __future__ import annotations
