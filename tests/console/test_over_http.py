@@ -50,6 +50,15 @@ def test_record_that_only_resembles_a_task_configuration_is_exported_unchanged(k
     assert session.client.get("topic/chores/export").json()["value"] == value
 
 
+@pytest.mark.parametrize("path", ["/nope", "/topics/orders", "/c/local/nope"])
+def test_unknown_address_gets_a_page_with_the_navigation(session, path):
+    response = session.client.get(session.client.base_url.copy_with(path=path))
+
+    assert response.status_code == 404
+    assert "Page not found" in response.text
+    assert 'href="/c/local/topics"' in response.text
+
+
 def test_search_shows_its_matches_and_the_record_that_it_cannot_evaluate(kafka, session):
     write(kafka.bootstrap, "mixed", ['{"amount":"many"}', '{"amount":4711}'], key="k")
 

@@ -19,7 +19,7 @@ from starlette.datastructures import MutableHeaders
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import JSONResponse, PlainTextResponse, RedirectResponse, Response
-from starlette.routing import Mount, Route, Router
+from starlette.routing import Mount, Route, Router, request_response
 from starlette.staticfiles import StaticFiles
 from starlette.types import Message, Receive, Scope, Send
 
@@ -76,6 +76,7 @@ class Console:
             ],
             # Those redirects would lose the prefix, and the scheme of a TLS proxy.
             redirect_slashes=False,
+            default=request_response(partial(self._handle, None, Endpoint("GET", "", view=_not_found, is_public=True))),
         )
 
     def need(self, scope: Scope) -> Need:

@@ -43,9 +43,15 @@ def psql(port, *commands):
     ],
 )
 def test_psql(port, command, expected):
-    lines = psql(port, command).splitlines(keepends=True)
+    assert psql(port, command) == expected
 
-    assert "".join(line for line in lines if "processing_log" not in line) == expected
+
+@needs_psql
+def test_processing_log_is_listed_only_by_its_name(port):
+    assert "processing_log" not in psql(port, r"\d")
+    assert psql(port, r"\dt default_ksql_processing_log") == "public|default_ksql_processing_log|table|ada\n"
+    assert psql(port, r"\d ksql_processing_log").startswith("logger|text|")
+    assert psql(port, "SELECT logger FROM ksql_processing_log LIMIT 0") == ""
 
 
 @needs_psql

@@ -47,6 +47,35 @@ def rows(sql, text):
     return sorted(sql.execute(text))
 
 
+@pytest.mark.parametrize("dialect", ["standard", "ksqldb"])
+def test_statements_report_names_as_their_dialect_shows_them(broker, service, sql, dialect):
+    sql.execute(ORDERS.format(broker.create_topic(f"named-in-{dialect}").name))
+    sql.execute(f"SET 'ksql.dialect' = '{dialect}'")
+    topic = f"{service['ksql.output.topic.name.prefix']}UNITS"
+    create = "CREATE MATERIALIZED VIEW units AS SELECT customer, COUNT(*) AS sold FROM orders GROUP BY customer"
+    steps = [
+        (create, "Created materialized view units", "Created materialized view UNITS"),
+        (create, "Materialized view `units` is unchanged.", "Materialized view `UNITS` is unchanged."),
+        ("REFRESH MATERIALIZED VIEW units", "The view units has caught up.", "The view UNITS has caught up."),
+        ("CREATE INDEX by_sold ON units (sold)", "Created index by_sold", "Created index BY_SOLD"),
+        ("DROP INDEX by_sold", "Dropped index by_sold", "Dropped index BY_SOLD"),
+        ('CREATE VIEW "Best" AS SELECT customer FROM units', "Created view Best", "Created view Best"),
+        ('ALTER VIEW "Best" RENAME TO top', "Renamed view Best to top", "Renamed view Best to TOP"),
+        ("DROP VIEW top", "Dropped view top", "View `TOP` was dropped."),
+        ("DROP MATERIALIZED VIEW units", "Dropped materialized view units", f"Source `UNITS` (topic: {topic}) was dropped."),
+    ]
+
+    for statement, in_standard, in_ksqldb in steps:
+        assert sql.execute(statement).message == (in_standard if dialect == "standard" else in_ksqldb)
+
+
+def test_drop_of_another_kind_names_the_right_statement(broker, sql):
+    sql.execute(ORDERS.format(broker.create_topic("dropped-as-table").name))
+
+    with pytest.raises(SqlError, match="Use DROP STREAM"):
+        sql.execute("DROP TABLE orders")
+
+
 def names_in_cluster(broker):
     async def read(admin):
         return [*(await admin.describe_topics(None)).topics, *(group.group_id for group in await admin.list_groups())]

@@ -8,7 +8,9 @@ from typing import Any, NamedTuple
 
 from odradek.sql.language.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.language.catalog.model import Source
+from odradek.sql.language.dialect import Dialect
 from odradek.sql.language.formats.codecs import Formats
+from odradek.sql.language.types.sql_types import unfolded
 
 
 class NewTopic(NamedTuple):
@@ -58,6 +60,11 @@ class Command:
 
 def command_id(kind: str, name: str, action: str) -> str:
     return f"{kind.lower()}/`{name}`/{action}"
+
+
+def shown_name(name: str, dialect: Dialect) -> str:
+    """A stored name in the report of a statement. The standard dialect shows `UNITS` as `units`, as its catalog does."""
+    return unfolded(name) if dialect.is_standard else name
 
 
 def id_part(name: str) -> str:

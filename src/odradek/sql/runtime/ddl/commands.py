@@ -100,15 +100,15 @@ def _plan(statement: Statement, text: str, catalog: Catalog, facts: Facts, numbe
         case CreatePlainView():
             return create_plain_view(statement, catalog, facts)
         case RenameView():
-            return rename_view(statement, catalog)
+            return rename_view(statement, catalog, facts.dialect)
         case CreateIndex():
-            return create_index(statement, catalog)
+            return create_index(statement, catalog, facts.dialect)
         case DropIndex():
-            return drop_index(statement, catalog)
+            return drop_index(statement, catalog, facts.dialect)
         case InsertSelect():
             return _insert(statement, text, catalog, facts, number)
         case DropSource():
-            return drop(statement, catalog)
+            return drop(statement, catalog, facts.dialect)
         case AlterSource():
             return _alter(statement, text, catalog, facts)
         case CreateType():

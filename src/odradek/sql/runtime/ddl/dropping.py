@@ -8,13 +8,14 @@ from dataclasses import replace
 from odradek.sql.errors import NotFound, SqlError
 from odradek.sql.language.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.language.catalog.model import Source
+from odradek.sql.language.dialect import Dialect
 from odradek.sql.language.syntax.statements import DropSource
 from odradek.sql.language.types.sql_types import backquoted
-from odradek.sql.runtime.ddl.command import Command, command_id
+from odradek.sql.runtime.ddl.command import Command, command_id, shown_name
 from odradek.sql.runtime.ddl.sink_commands import check_no_sinks, sink_notices
 
 
-def drop(statement: DropSource, catalog: Catalog) -> Command:
+def drop(statement: DropSource, catalog: Catalog, dialect: Dialect) -> Command:
     name, source = statement.name, catalog.sources.get(statement.name)
     kind = "materialized view" if statement.is_view else statement.kind.lower()
     identifier = command_id(statement.kind, name, "drop")
@@ -24,7 +25,8 @@ def drop(statement: DropSource, catalog: Catalog) -> Command:
         warning = f"Source {backquoted(name)} does not exist."
         return Command(catalog, identifier, warning, warning)
     if kind != noun.removeprefix("Debezium "):
-        raise SqlError(f"Incompatible data source type is {noun}, but statement was DROP {kind}", statement.position)
+        hint = f"Use DROP {noun.removeprefix('Debezium ').upper()}."
+        raise SqlError(f"Incompatible data source type is {noun}, but statement was DROP {kind}", statement.position, hint)
     if statement.delete_topic and source and source.is_read_only and not source.view:
         raise SqlError(f"Cannot delete topic for read-only source: {name}")
     dependents = catalog.downstream(name, with_replacements=False)
@@ -51,11 +53,20 @@ def drop(statement: DropSource, catalog: Catalog) -> Command:
     return Command(
         catalog,
         identifier,
-        f"Source {backquoted(name)} (topic: {source.topic}) was dropped." if source else f"View {backquoted(name)} was dropped.",
+        _dropped_message(name, kind, source, dialect),
         delete_topics=deleted_topics(deleted, catalog),
         stop=tuple(query.id for query in stopped),
         notices=tuple(notices),
     )
+
+
+def _dropped_message(name: str, kind: str, source: Source | None, dialect: Dialect) -> str:
+    """ksqlDB calls every stream and table a source. In the standard dialect, that word means a followed database."""
+    if dialect.is_standard:
+        return f"Dropped {kind} {shown_name(name, dialect)}"
+    if source is None:
+        return f"View {backquoted(name)} was dropped."
+    return f"Source {backquoted(name)} (topic: {source.topic}) was dropped."
 
 
 def deleted_topics(dropped: Iterable[Source], remaining: Catalog) -> dict[str, tuple[str, ...]]:

@@ -12,14 +12,15 @@ from odradek.sql.errors import LimitExceeded, NeedsOtherStatement, SqlError, nea
 from odradek.sql.language.binder.names import matching
 from odradek.sql.language.catalog.catalog import Catalog, Index
 from odradek.sql.language.catalog.model import Source
+from odradek.sql.language.dialect import KSQLDB, Dialect
 from odradek.sql.language.syntax.sql_names import sql_relation
 from odradek.sql.language.syntax.statements import CreateIndex, DropIndex
-from odradek.sql.runtime.ddl.command import Command, command_id
+from odradek.sql.runtime.ddl.command import Command, command_id, shown_name
 
 INDEXES_PER_VIEW_MAX: Final = 16
 
 
-def create_index(statement: CreateIndex, catalog: Catalog) -> Command:
+def create_index(statement: CreateIndex, catalog: Catalog, dialect: Dialect = KSQLDB) -> Command:
     followed = catalog.database_table(statement.view)
     if followed is None and (noun := catalog.noun(statement.view)) not in (None, "materialized view"):
         hint = "Create a materialized view that selects from it, and index that."
@@ -42,11 +43,12 @@ def create_index(statement: CreateIndex, catalog: Catalog) -> Command:
     if len(catalog.indexes_of(view.name)) >= INDEXES_PER_VIEW_MAX:
         raise LimitExceeded(f"A {noun} can have at most {INDEXES_PER_VIEW_MAX} indexes.", hint="SHOW INDEXES lists them.")
     indexes = {**catalog.indexes, index.name: index}
+    message = f"Created index {shown_name(index.name, dialect)}"
     # A followed table's index is built when a read first needs it, so the statement does not wait.
-    return Command(replace(catalog, indexes=indexes), identifier, f"Created index {index.name}", indexed=None if followed else view.name)
+    return Command(replace(catalog, indexes=indexes), identifier, message, indexed=None if followed else view.name)
 
 
-def drop_index(statement: DropIndex, catalog: Catalog) -> Command:
+def drop_index(statement: DropIndex, catalog: Catalog, dialect: Dialect) -> Command:
     name, identifier = statement.name, command_id("index", statement.name, "drop")
     if name not in catalog.indexes:
         message = f"The index {name} does not exist."
@@ -54,7 +56,7 @@ def drop_index(statement: DropIndex, catalog: Catalog) -> Command:
             raise SqlError(message, statement.position, nearest(name, catalog.indexes))
         return Command(catalog, identifier, message, message)
     others = {other: index for other, index in catalog.indexes.items() if other != name}
-    return Command(replace(catalog, indexes=others), identifier, f"Dropped index {name}")
+    return Command(replace(catalog, indexes=others), identifier, f"Dropped index {shown_name(name, dialect)}")
 
 
 def _column(name: str, view: Source, noun: str) -> str:

@@ -16,7 +16,7 @@ from odradek.sql.language.syntax.queries import Query, SourceRef
 from odradek.sql.language.syntax.statements import CreatePlainView
 from odradek.sql.language.types.schema import Column
 from odradek.sql.language.types.sql_types import backquoted
-from odradek.sql.runtime.ddl.command import Command, command_id
+from odradek.sql.runtime.ddl.command import Command, command_id, shown_name
 from odradek.sql.runtime.ddl.time_literals import texts_with_offsets, with_texts
 from odradek.sql.runtime.ddl.view_migrations import UNKNOWN_LABELS
 from odradek.sql.runtime.ddl.view_sources import ViewSources
@@ -53,7 +53,7 @@ def create_plain_view(statement: CreatePlainView, catalog: Catalog, facts: Facts
         is_same = not old.problem and spelled_out(old.query) == view.query and old.dialect.is_standard == view.dialect.is_standard
         # With OR REPLACE, `*` gets the columns that the sources have now.
         if is_same and not facts.is_replay and (old.columns == columns or not statement.or_replace):
-            message = f"View {backquoted(name)} is unchanged."
+            message = f"View {backquoted(shown_name(name, facts.dialect))} is unchanged."
             return Command(catalog, identifier, message, message)
         if not statement.or_replace:
             raise SqlError(f"The view {name} already exists.", statement.position, "Use CREATE OR REPLACE VIEW.")
@@ -61,7 +61,8 @@ def create_plain_view(statement: CreatePlainView, catalog: Catalog, facts: Facts
         if not facts.is_replay:
             _check_dependents(old, view, catalog)
     parents = {**catalog.parents, name: tuple(sorted(sources.names))}
-    return Command(replace(catalog, plain_views={**catalog.plain_views, name: view}, parents=parents), identifier, f"Created view {name}")
+    message = f"Created view {shown_name(name, facts.dialect)}"
+    return Command(replace(catalog, plain_views={**catalog.plain_views, name: view}, parents=parents), identifier, message)
 
 
 def _check_dependents(old: PlainView, new: PlainView, catalog: Catalog) -> None:

@@ -10,15 +10,16 @@ from odradek.sql.engines.views.stored_plan import dump_plan, load_plan
 from odradek.sql.errors import NeedsOtherStatement, NotFound, SqlError
 from odradek.sql.language.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.language.catalog.references import map_references, pinned
+from odradek.sql.language.dialect import Dialect
 from odradek.sql.language.syntax.formatting import format_query, format_statement
 from odradek.sql.language.syntax.queries import Query, SourceRef
 from odradek.sql.language.syntax.statements import RenameView
 from odradek.sql.language.types.sql_types import backquoted
-from odradek.sql.runtime.ddl.command import Command, command_id
+from odradek.sql.runtime.ddl.command import Command, command_id, shown_name
 from odradek.sql.runtime.ddl.view_query import ViewQueryPlan
 
 
-def rename_view(statement: RenameView, catalog: Catalog) -> Command:
+def rename_view(statement: RenameView, catalog: Catalog, dialect: Dialect) -> Command:
     old, new, identifier = statement.name, statement.new_name, command_id("view", statement.name, "alter")
     if (noun := catalog.noun(old)) is None:
         message = f"{old} does not exist."
@@ -36,7 +37,8 @@ def rename_view(statement: RenameView, catalog: Catalog) -> Command:
         raise NeedsOtherStatement(f"{old} is a {noun}.", statement.position, f"Use ALTER {noun.upper()}.")
     if taken := catalog.noun(new):
         raise SqlError(f"Cannot rename {old}: the {taken} {new} already exists.", statement.position)
-    return Command(_Renaming(old, new).catalog(catalog), identifier, f"Renamed {noun} {old} to {new}", renamed=(old, new))
+    message = f"Renamed {noun} {shown_name(old, dialect)} to {shown_name(new, dialect)}"
+    return Command(_Renaming(old, new).catalog(catalog), identifier, message, renamed=(old, new))
 
 
 @dataclass(frozen=True)

@@ -24,7 +24,7 @@ from odradek.sql.language.syntax.formatting import quoted_if_needed
 from odradek.sql.language.syntax.queries import Query
 from odradek.sql.language.syntax.statements import CreateView
 from odradek.sql.language.types.sql_types import backquoted
-from odradek.sql.runtime.ddl.command import Command, NewTopic, command_id, id_part
+from odradek.sql.runtime.ddl.command import Command, NewTopic, command_id, id_part, shown_name
 from odradek.sql.runtime.ddl.replacing import check_input, retyping_notices, switched
 from odradek.sql.runtime.ddl.source_collations import superseded_collations
 from odradek.sql.runtime.ddl.topics import topic_to_create
@@ -65,27 +65,28 @@ def create_view(statement: CreateView, text: str, catalog: Catalog, facts: Facts
         if existing.view and statement.or_replace:
             return _replace_view(statement, text, catalog, facts, number)
         if existing.view and _is_same(statement, catalog.materializing(name), catalog, facts):
-            return _unchanged(name, catalog)
+            return _unchanged(name, catalog, facts.dialect)
         raise SqlError(message, statement.position, "Use CREATE OR REPLACE to change it." if existing.view else None)
     query, topic = _view_query(statement, text, catalog, facts, number)
     plan = view_plan_of(query)
-    catalog, message = catalog.with_source(plan.sink, query.parents), f"Created materialized view {name}"
+    catalog, message = catalog.with_source(plan.sink, query.parents), f"Created materialized view {shown_name(name, facts.dialect)}"
     return Command(catalog, identifier, message, create_topic=topic, start=query, created=plan.sink, notices=plan.view.notices)
 
 
 def _replace_view(statement: CreateView, text: str, catalog: Catalog, facts: Facts, number: int) -> Command:
     """Start a replacement, in place of a pending one. The catalog keeps the old view until the engine switches."""
     name, identifier, pending = statement.name, command_id("table", statement.name, "create"), catalog.replacement(statement.name)
+    shown = shown_name(name, facts.dialect)
     # A replay must not depend on this release's comparison.
     is_new = VIEW_PLAN in facts.recorded
     if facts.replanned is not None:
         return _replan_view(statement, catalog, facts, number)
     if not is_new and _is_current(statement, pending or catalog.materializing(name), catalog, facts):
-        return _unchanged(name, catalog)
+        return _unchanged(name, catalog, facts.dialect)
     stop = () if pending is None else (pending.id,)
     catalog = catalog if pending is None else catalog.without_query(pending.id)
     if not is_new and (facts.is_replay or _is_current(statement, catalog.materializing(name), catalog, facts)):
-        return Command(catalog, identifier, f"Cancelled the replacement of materialized view {name}", stop=stop)
+        return Command(catalog, identifier, f"Cancelled the replacement of materialized view {shown}", stop=stop)
     query, topic = _view_query(statement, text, catalog, facts, number)
     plan = view_plan_of(query)
     catalog = with_topic_of(plan.sink, catalog.sources[name].topic, topic, catalog, facts)
@@ -93,7 +94,7 @@ def _replace_view(statement: CreateView, text: str, catalog: Catalog, facts: Fac
         catalog.check_acyclic(name, query.parents)
         check_input(query, catalog, plan.histories)
     refresh = f"REFRESH MATERIALIZED VIEW {quoted_if_needed(name)}"
-    message = f"Replacing materialized view {name}. {refresh} waits for the switch; TERMINATE {query.id} cancels it."
+    message = f"Replacing materialized view {shown}. {refresh} waits for the switch; TERMINATE {query.id} cancels it."
     start = replace(query, kind="REPLACEMENT")
     # The old query is hidden from a user who may only read the view.
     previous = {one for old in catalog.writers(name) for one in view_plan_of(old).statement.properties}
@@ -109,7 +110,7 @@ def _replan_view(statement: CreateView, catalog: Catalog, facts: Facts, number: 
     name, pending = statement.name, catalog.replacement(statement.name)
     previous = pending or catalog.materializing(name)
     if previous is None or previous.id != facts.replanned:
-        return _unchanged(name, catalog)
+        return _unchanged(name, catalog, facts.dialect)
     query, topic = _view_query(statement, previous.statement, catalog, facts, number)
     plan = view_plan_of(query)
     catalog = with_topic_of(plan.sink, view_plan_of(previous).sink.topic, topic, catalog, facts)
@@ -156,8 +157,8 @@ def _is_same(statement: CreateView, query: PersistentQuery | None, catalog: Cata
     return known.properties == statement.properties and spelled_out(known.query) == ViewSources(catalog, facts).pin(statement.query)
 
 
-def _unchanged(name: str, catalog: Catalog) -> Command:
-    message = f"Materialized view {backquoted(name)} is unchanged."
+def _unchanged(name: str, catalog: Catalog, dialect: Dialect) -> Command:
+    message = f"Materialized view {backquoted(shown_name(name, dialect))} is unchanged."
     if (query := catalog.materializing(name)) is not None:
         for pending in filter(None, map(catalog.replacement, query.sources)):
             if any(retyped_columns(query, switched(catalog, pending))):

@@ -106,6 +106,10 @@ class Listing:
             topic_names = await session.topics() if mentions.needs_relations else []
             declared = self._declared(None)
             own = {**declared.relations, **self._topics(topic_names, declared)}
+            # Like PostgreSQL's own tables, the processing log is listed only for a query that names it.
+            for name in session.processing_log_names():
+                if name in own and not self._is_named(own[name]):
+                    del own[name]
             return await self._objects(own, self._source_schemas(), path.schemas, _Followed(), declared.oids)
         if mentions.needs_relations or not mentions.words.isdisjoint(_OTHER_SOURCE_TABLES):
             await home.catch_up()

@@ -33,6 +33,7 @@ from odradek.sql.results import Answer, Rows
 from odradek.sql.runtime.databases.database_sources import DatabaseSources
 from odradek.sql.runtime.databases.database_status import DatabaseStatus
 from odradek.sql.runtime.databases.source_catalogs import SourceCatalog, SourceCatalogs
+from odradek.sql.runtime.ddl.command import shown_name
 from odradek.sql.runtime.ddl.commands import COMMAND_STATEMENTS
 from odradek.sql.runtime.ddl.database_sources import DATABASE_STATEMENTS, is_database_statement
 from odradek.sql.runtime.ddl.sink_commands import SINK_STATEMENTS, is_sink_statement
@@ -51,6 +52,7 @@ from odradek.sql.runtime.server.settings import (
     DIALECT,
     HIDDEN_TOPICS,
     INSERTS_ENABLED,
+    LOG_STREAM,
     OWN_WRITES,
     OWN_WRITES_POSITION,
     SESSION_POSITION,
@@ -200,6 +202,12 @@ class EngineSession:
             names = filter(self.permissions.sees_topic, await self._services.cluster.topic_names(among))
             deleted = self.permissions.draft.deleted_topics if self.permissions.draft else ()
             return [name for name in names if name not in deleted and not self.settings.matches(HIDDEN_TOPICS, name)]
+
+    def processing_log_names(self) -> list[str]:
+        """The name of the processing log's topic, and that of the stream which the server has declared for it."""
+        topic = self._services.processing_log.topic
+        stream = self._services.state.catalog.sources.get(self._services.settings[LOG_STREAM].upper())
+        return [topic, stream.name] if stream is not None and stream.topic == topic else [topic]
 
     def source_catalog(self, name: str) -> SourceCatalog | None:
         """None if the source is gone."""
@@ -429,7 +437,11 @@ class EngineSession:
         await warnings.refresh([name], force=True)
         of_origins = await warnings.of_origins([name], (), self.permissions.caller, force=True)
         found = [{"message": text} for text in (*warnings.of_sources([name], self.permissions.caller), *(one.text for one in of_origins))]
-        return {"@type": "view_refreshed", "message": f"The view {name} has caught up.", "warnings": found}
+        return {
+            "@type": "view_refreshed",
+            "message": f"The view {shown_name(name, self.settings.dialect)} has caught up.",
+            "warnings": found,
+        }
 
     def _set(self, statement: s.SetProperty | s.Define) -> None:
         if isinstance(statement, s.Define):
