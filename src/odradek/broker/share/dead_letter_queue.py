@@ -4,6 +4,9 @@ A record is archived only after its DLQ record is acknowledged by all in-sync re
 can contain duplicates. Apache Kafka archives a record whose DLQ write fails; here it keeps waiting. The DLQ also works with
 `share.version` 1, because releases had it before Kafka did.
 
+A record goes to the DLQ partition whose number is that of its source partition, modulo the DLQ's partition count. An offset without a
+record (compacted, or a transaction marker) can get a DLQ record without key and value if its last delivery fails.
+
 The broker produces with its own principal. It therefore writes only to a topic whose name has the configured prefix and that has opted in
 with `errors.deadletterqueue.group.enable`. `handlers/guard.py` authorizes the user who sets the topic or enables copying.
 """
