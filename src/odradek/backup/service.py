@@ -121,7 +121,10 @@ class BackupService:
             await asyncio.get_running_loop().run_in_executor(self._settings.threads, self._settings.prepare, cluster_id, has_points)
         except StoreError as error:
             if str(error) != self._folder_problem:
-                log.error("the backup cannot use its bucket, and keeps retrying", extra={"reason": str(error)})
+                log.error(
+                    "the backup cannot use its bucket, and keeps retrying",
+                    extra={"reason": str(error), "help": "correct the cause; new environment variables need a restart"},
+                )
             self._problem = self._folder_problem = str(error)
             return False
         self._folder_problem = ""

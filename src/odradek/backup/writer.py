@@ -247,7 +247,10 @@ class Writer:
             await self._store.call(lambda: expire(self._reader(), self._settings.window_ms, current_base))
             self._expiry_problem = ""
         except BackupError as error:
-            self._expiry_problem = f"old records cannot expire yet, because {error}"
+            self._expiry_problem = (
+                f"old records cannot expire yet, because {error}. "
+                "Run `odradek backup verify`; a damaged object blocks expiry until it has left the window"
+            )
 
     def _reader(self) -> HistoryReader:
         """The call blocks."""
@@ -270,6 +273,12 @@ def _intact_head(reader: HistoryReader, head: str) -> ClusterState | None:
         if needed:
             raise DamagedObject(min(needed), MISSING)
     except DamagedObject as error:
-        log.warning("the backup cannot continue from its last entry, and copies everything again", extra={"reason": str(error)})
+        log.warning(
+            "the backup cannot continue from its last entry, and copies everything again",
+            extra={
+                "reason": str(error),
+                "help": "an object is missing or damaged; `odradek backup verify` shows which earlier points are intact",
+            },
+        )
         return None
     return state

@@ -242,7 +242,10 @@ def _format(directory: str, settings: Settings, request: FormatRequest, *, files
     try:
         return _write(directory, settings, request, filesystem=filesystem, clock=clock, rng=rng)
     except OSError as error:
-        raise StartRefused(f"{directory} cannot be formatted: {(error.strerror or str(error)).lower()}") from error
+        raise StartRefused(
+            f"{directory} cannot be formatted: {(error.strerror or str(error)).lower()}; "
+            "choose an empty directory that the node's user can write to"
+        ) from error
 
 
 def _write(directory: str, settings: Settings, request: FormatRequest, *, filesystem: FileSystem, clock: Clock, rng: random.Random) -> str:

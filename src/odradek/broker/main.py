@@ -120,7 +120,7 @@ async def _serve(
         refusal = _single_refusal(failures)
         if refusal is not None:
             raise refusal from failures
-        log.critical("node failed", exc_info=failures)
+        log.critical("node failed", exc_info=failures, extra={"help": "this is a bug; restart the node, and report the traceback"})
         return 1
     finally:
         # A failed start never reaches `on_ready`, and the calling process keeps running.

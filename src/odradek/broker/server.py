@@ -186,13 +186,16 @@ class Server:
             except OSError as error:
                 raise StartRefused(
                     f"Invalid value {host} for configuration {MAX_CONNECTIONS_PER_IP_OVERRIDES.name}: cannot resolve the host name "
-                    f"({error.strerror or error})"
+                    f"({error.strerror or error}); correct the name, or use the IP address"
                 ) from error
 
     def _on_looked_up(self, looking: asyncio.Future[None]) -> None:
         error = None if looking.cancelled() else looking.exception()
         if error is not None:
-            log.error("connection limit cannot be applied", extra={"reason": str(error)})
+            log.error(
+                "connection limit cannot be applied",
+                extra={"reason": str(error), "help": "correct the host name in max.connections.per.ip.overrides"},
+            )
         self._limit(self._settings)
 
     def _limit(self, settings: Settings) -> None:

@@ -66,7 +66,7 @@ def activation_records(
     if not METADATA_VERSION_MINIMUM <= metadata_version <= METADATA_VERSION_LATEST:
         raise StartRefused(
             f"the cluster was formatted with metadata.version {metadata_version}; this release supports {METADATA_VERSION_MINIMUM} to "
-            f"{METADATA_VERSION_LATEST}"
+            f"{METADATA_VERSION_LATEST}. Run the release that last ran the cluster"
         )
     require_supported(levels)
     records: list[MetadataRecord] = list(bootstrap)

@@ -155,7 +155,14 @@ class Keeper:
                 if not await keeping.maintain(time.time_ns() // 1_000_000):
                     break
         except Exception as error:  # as in `_keep`
-            log.warning("table maintenance failed", extra={"topic": topic, "reason": _reason(error)})
+            log.warning(
+                "table maintenance failed",
+                extra={
+                    "topic": topic,
+                    "reason": _reason(error),
+                    "help": "check the table's properties and the permission to delete files; the next maintenance retries",
+                },
+            )
 
     async def _keeping(self, topic: str, assigned: AssignedTable) -> TopicKeeping:
         described = (await self._admin.describe_topics([topic])).topics[topic]

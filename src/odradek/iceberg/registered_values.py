@@ -88,7 +88,14 @@ class RegisteredValues:
         def decoder_of(codec: Decoding) -> Convert:
             row = row_of(codec)
             if may_grow and (paths := list(_new_defaults(codec, row if self._unwraps_events else None, columns.outline, part))):
-                log.warning("earlier rows have null instead of a new column's default", extra={"topic": topic, "columns": ", ".join(paths)})
+                log.warning(
+                    "earlier rows have null instead of a new column's default",
+                    extra={
+                        "topic": topic,
+                        "columns": ", ".join(paths),
+                        "help": "Iceberg v2 has no column defaults; use COALESCE in queries, or update the rows with any engine",
+                    },
+                )
             if row is not None and not self._unwraps_events:
                 return _exact_event_decoder(codec, is_typed=is_typed)
             if row is not None and self._is_exact:

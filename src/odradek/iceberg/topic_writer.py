@@ -236,7 +236,17 @@ class TopicKeeping:
         if keyed is not None and keyed.upserts.audit is not None:
             self._after_audit(keyed.upserts.audit)
         if misfits:
-            log.warning("fields do not fit their columns and are null", extra={"topic": self._topic, "fields": misfits_text(misfits)})
+            log.warning(
+                "fields do not fit their columns and are null",
+                extra={
+                    "topic": self._topic,
+                    "fields": misfits_text(misfits),
+                    "help": (
+                        "value_bytes or key_bytes has the originals; "
+                        "to infer the types again, drop the table while the log still has all records"
+                    ),
+                },
+            )
         self._report({"topic": self._topic, "misfits": misfits.total(), "unapplied": self._warn_of_unapplied(keyed) if keyed else 0})
 
     def _keyed(self, raw: pa.Table) -> KeyedRecords:
@@ -276,15 +286,52 @@ class TopicKeeping:
         """Log the changes after which the table may differ from its source, and return their number."""
         moved, unknown = keyed.upserts.moved_keys, keyed.upserts.unknown_fields
         if keyed.keyless_count:
-            log.warning("records without a key replace no rows", extra={"topic": self._topic, "records": keyed.keyless_count})
+            log.warning(
+                "records without a key replace no rows",
+                extra={
+                    "topic": self._topic,
+                    "records": keyed.keyless_count,
+                    "help": (
+                        "they are appended, and their deletes cannot be applied; "
+                        "give the source table a primary key, or set message.key.columns"
+                    ),
+                },
+            )
         if keyed.skipped_truncates_ms:
-            log.warning("a TRUNCATE was skipped because the topic has several partitions", extra={"topic": self._topic})
+            log.warning(
+                "a TRUNCATE was skipped because the topic has several partitions",
+                extra={"topic": self._topic, "help": "the keyed table still has the truncated rows; delete them with any engine"},
+            )
         if moved:
-            log.warning("keys occur in several partitions", extra={"topic": self._topic, "keys": len(moved)})
+            log.warning(
+                "keys occur in several partitions",
+                extra={
+                    "topic": self._topic,
+                    "keys": len(moved),
+                    "help": "use one partitioner for all producers, and check those rows after adding partitions",
+                },
+            )
         if unchecked := keyed.upserts.unchecked_count:
-            log.warning("rows are older than the deletes that the table remembers", extra={"topic": self._topic, "rows": unchecked})
+            log.warning(
+                "rows are older than the deletes that the table remembers",
+                extra={
+                    "topic": self._topic,
+                    "rows": unchecked,
+                    "help": "if keys have changed partitions, the table may still have rows that were deleted; compare it with its source",
+                },
+            )
         if unknown:
-            log.warning("unchanged fields have no earlier value", extra={"topic": self._topic, "fields": misfits_text(unknown)})
+            log.warning(
+                "unchanged fields have no earlier value",
+                extra={
+                    "topic": self._topic,
+                    "fields": misfits_text(unknown),
+                    "help": (
+                        "an update omitted a TOASTed column, which is now null; "
+                        "set unavailable.value.mode=reselect, and snapshot the table again"
+                    ),
+                },
+            )
         return keyed.keyless_count + len(keyed.skipped_truncates_ms) + len(moved) + unknown.total()
 
     def _layout(self, tables: Sequence[pa.Table]) -> Layout:

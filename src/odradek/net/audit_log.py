@@ -67,7 +67,15 @@ class AuditLog:
         except OSError as error:
             self.left_out += left_out + len(lines)
             if not self._has_failed:
-                log.error("cannot write the audit log", extra={"reason": str(error), "file": self._file, "topic": self.topic})
+                log.error(
+                    "cannot write the audit log",
+                    extra={
+                        "reason": str(error),
+                        "file": self._file,
+                        "topic": self.topic,
+                        "help": "the node keeps serving, and logs the number of missing entries when writes resume",
+                    },
+                )
             self._has_failed = True
         else:
             if self._has_failed:

@@ -51,7 +51,10 @@ def limit_suites(context: ssl.SSLContext, names: Sequence[str]) -> None:
     older, newer = known.intersection(wanted), known.intersection(names)
     missing = [name for name in names if name not in newer and openssl_name(name) not in older]
     if missing:
-        log.warning("ignoring unknown cipher suites", extra={"setting": "ssl.cipher.suites", "suites": missing})
+        log.warning(
+            "ignoring unknown cipher suites",
+            extra={"setting": "ssl.cipher.suites", "suites": missing, "help": "OpenSSL lacks these suites; connections use the others"},
+        )
     allows_older = bool(older) and context.minimum_version < ssl.TLSVersion.TLSv1_3
     allows_newer = bool(newer) and context.maximum_version >= ssl.TLSVersion.TLSv1_3
     if not allows_older and not allows_newer:

@@ -9,6 +9,7 @@ from typing import final
 from odradek.security.certificate_expiry import DAY_MS, CertificateExpiry
 
 log = logging.getLogger("odradek.net.tls")
+_EXPIRY_HELP = "replace it, or remove an unused CA from the truststore"
 
 
 @final
@@ -23,7 +24,7 @@ class ExpiryWarnings:
         for expiry, days_left in sorted(due - self._logged):
             extra = {"store": expiry.store, "subject": expiry.subject, "expiry": expiry.date}
             if days_left < 0:
-                log.error("certificate has expired", extra=extra)
+                log.error("certificate has expired", extra={**extra, "help": _EXPIRY_HELP})
             else:
-                log.warning("certificate expires soon", extra=extra)
+                log.warning("certificate expires soon", extra={**extra, "help": _EXPIRY_HELP})
         self._logged = due

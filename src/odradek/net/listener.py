@@ -280,7 +280,14 @@ class Listener:
         now_ms = self._clock.monotonic_ms()
         if self._failure_logged_ms is None or now_ms - self._failure_logged_ms >= FULL_LOGGED_INTERVAL_MS:
             self._failure_logged_ms = now_ms
-            log.warning("accepting a connection failed", extra={"listener": self.options.name, "reason": _reason(error)})
+            log.warning(
+                "accepting a connection failed",
+                extra={
+                    "listener": self.options.name,
+                    "reason": _reason(error),
+                    "help": "check whether the system is low on file descriptors or memory",
+                },
+            )
         if error.errno in (errno.EMFILE, errno.ENFILE) and self.on_no_descriptors is not None:
             self.on_no_descriptors(error)
 

@@ -109,7 +109,10 @@ class RenewingContext(ssl.SSLContext):
         try:
             self._context = self._build()
         except (OSError, ValueError, OdradekError) as error:
-            log.error("renewed certificate cannot be used; keeping the old one", extra={"files": files, "reason": str(error)})
+            log.error(
+                "renewed certificate cannot be used; keeping the old one",
+                extra={"files": files, "reason": str(error), "help": "fix the file before the old certificate expires"},
+            )
         else:
             log.info("certificates were reloaded", extra={"files": files})
 
@@ -141,7 +144,10 @@ def server_context(certificate: str, key: str | None, password: str | None) -> R
             context.load_cert_chain(certificate, key, password or "")
         except OSError as error:
             with_key = "" if key is None else f" with the key in {key}"
-            raise StartRefused(f"the certificate in {certificate}{with_key} cannot be used: {error}") from error
+            raise StartRefused(
+                f"the certificate in {certificate}{with_key} cannot be used: {error}; "
+                "the files must be in PEM format, and a certificate needs its key"
+            ) from error
         return context
 
     return RenewingContext(build, [certificate, key])

@@ -66,7 +66,7 @@ def run_planned_node(node_id: int, plan: NodePlan, report: int) -> NoReturn:
     except (OdradekError, OSError) as error:
         print(f"node {node_id}  error: {error}", file=sys.stderr)
     except BaseException:
-        log.critical("node failed", exc_info=True)
+        log.critical("node failed", exc_info=True, extra={"help": "this is a bug; restart the node, and report the traceback"})
     finally:
         logging.shutdown()
         sys.stderr.flush()

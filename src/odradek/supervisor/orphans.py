@@ -39,7 +39,13 @@ def stop_as_orphan(data_directory: str | None, grace_s: float | None = None) -> 
 def wait_for_orphans(data_directories: Sequence[Path]) -> None:
     if not any(map(_has_orphan, data_directories)):
         return
-    log.warning("waiting for the processes of the previous run to stop", extra={"data": str(data_directories[0])})
+    log.warning(
+        "waiting for the processes of the previous run to stop",
+        extra={
+            "data": str(data_directories[0]),
+            "help": "the previous `odradek up` was killed; the start continues when they have exited or the wait times out",
+        },
+    )
     deadline_s = time.monotonic() + WAIT_S_MAX
     while any(map(_has_orphan, data_directories)) and time.monotonic() < deadline_s:
         time.sleep(_POLL_S)

@@ -275,7 +275,13 @@ def _append_partitioned(table: Table, rows: pa.Table, summary: Mapping[str, str]
         transaction.set_properties(properties)
     write_version_hint(table)
     if any(has_null_struct_collection(chunk) for column in rows.columns for chunk in column.chunks):
-        log.warning("a partitioned table stores null collections as empty ones", extra={"table": ".".join(table.name())})
+        log.warning(
+            "a partitioned table stores null collections as empty ones",
+            extra={
+                "table": ".".join(table.name()),
+                "help": "this is a limit of pyiceberg; remove the partitioning if the difference matters",
+            },
+        )
 
 
 def with_storable_timestamps(rows: pa.Table) -> pa.Table:

@@ -24,6 +24,7 @@ INTERVAL_MS_MAX: Final = 3_600_000
 SNAPSHOTS_WARNED: Final = 1_000
 ORPHAN_AGE_PROPERTY: Final = "odradek.orphan-files.min-age-ms"
 ORPHAN_AGE_MS: Final = 3_600_000
+_SHARED_FILES_HELP: Final = "if the table has a second name in the catalog, unregister that name without purging it"
 
 
 @final
@@ -77,7 +78,10 @@ class Maintenance:
         except FilesMayBeShared as error:
             if now_ms >= self._sharing_warning_due_ms:
                 self._sharing_warning_due_ms = now_ms + INTERVAL_MS_MAX
-                log.warning("table snapshots were not expired", extra={"table": ".".join(table.name()), "reason": str(error)})
+                log.warning(
+                    "table snapshots were not expired",
+                    extra={"table": ".".join(table.name()), "reason": str(error), "help": _SHARED_FILES_HELP},
+                )
             return False
 
     def _clean_if_due(self, table: Table, now_ms: int) -> bool:
@@ -88,7 +92,10 @@ class Maintenance:
         try:
             is_unfinished = delete_orphans(table, self._expiry, now_ms - age_ms)
         except FilesMayBeShared as error:
-            log.warning("the files of failed commits were not deleted", extra={"table": ".".join(table.name()), "reason": str(error)})
+            log.warning(
+                "the files of failed commits were not deleted",
+                extra={"table": ".".join(table.name()), "reason": str(error), "help": _SHARED_FILES_HELP},
+            )
             return False
         if is_unfinished:
             self._cleaned_ms = 0

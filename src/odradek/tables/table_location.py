@@ -64,7 +64,10 @@ def ensure_own_location(table: Table) -> bool:
     if not commit_updates(table, [SetLocationUpdate(location=location + suffix)]):
         raise CommitFailedException(f"another writer has changed {'.'.join(table.name())} while it was being created")
     extra = {"table": ".".join(table.name()), "location": table.location()}
-    log.warning("a new table has another location, because an earlier table may use the default one", extra=extra)
+    log.warning(
+        "a new table has another location, because an earlier table may use the default one",
+        extra={**extra, "help": "give this location to readers that use a path instead of the catalog"},
+    )
     return True
 
 

@@ -83,6 +83,7 @@ def test_failed_renewal_keeps_the_file_and_is_logged_once(folder, monkeypatch, c
         renewal.renew_if_due(int(NOW.timestamp()) * 1_000)
 
     assert caplog.messages == ["certificate cannot be renewed"]
+    assert "must be able to read the CA's key" in caplog.records[0].help
     assert {path: path.read_bytes() for path in folder.directory.iterdir()} == before
 
 

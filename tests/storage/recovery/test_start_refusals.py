@@ -34,7 +34,7 @@ def test_foreign_node_refuses_the_start() -> None:
     machine = Machine(["/a", "/b"])
     machine.format("/b", node_id=2)
 
-    with pytest.raises(StartRefused, match=r"/b belongs to node 2, and node\.id is 1"):
+    with pytest.raises(StartRefused, match=r"/b belongs to node 2, and node\.id is 1; correct node\.id or log\.dirs"):
         machine.look()
 
 

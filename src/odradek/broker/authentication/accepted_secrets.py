@@ -59,7 +59,14 @@ class AcceptedSecrets:
             self._secret_by_file.pop(file, None)
         except (OSError, ValueError, OdradekError) as error:
             if file not in self._unusable:
-                log.error("cluster secret cannot be read", extra={"file": file, "reason": str(error)})
+                log.error(
+                    "cluster secret cannot be read",
+                    extra={
+                        "file": file,
+                        "reason": str(error),
+                        "help": "fix the file's owner or content; the node keeps what it last read from it",
+                    },
+                )
             self._unusable.add(file)
             return
         self._unusable.discard(file)

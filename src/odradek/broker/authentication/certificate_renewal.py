@@ -48,4 +48,11 @@ class CertificateRenewal:
         except (OSError, ValueError) as error:
             if self._failure_logged_ms is None or now_ms - self._failure_logged_ms >= FAILURE_LOG_INTERVAL_MS:
                 self._failure_logged_ms = now_ms
-                log.warning("certificate cannot be renewed", extra={"file": str(self._keystore), "reason": str(error)})
+                log.warning(
+                    "certificate cannot be renewed",
+                    extra={
+                        "file": str(self._keystore),
+                        "reason": str(error),
+                        "help": "the node must be able to read the CA's key and to write to the keystore's folder; it keeps retrying",
+                    },
+                )

@@ -105,7 +105,14 @@ class ListenerLogins:
             if listener_name not in self._rules_before:
                 raise
             # The settings were validated, but possibly on another node, and a file may have been removed since.
-            log.error("new SASL settings are invalid; keeping the previous ones", extra={"listener": listener_name, "reason": str(error)})
+            log.error(
+                "new SASL settings are invalid; keeping the previous ones",
+                extra={
+                    "listener": listener_name,
+                    "reason": str(error),
+                    "help": "correct the dynamic settings; the previous ones apply only until the node restarts",
+                },
+            )
             return self._rules_before[listener_name]
         self._rules_before[listener_name] = rules
         return rules

@@ -95,7 +95,13 @@ class SecuredNetwork:
             try:
                 self._login = _login(settings, self._target)
             except SettingError as error:
-                log.error("new inter-node credentials are invalid; keeping the previous ones", extra={"reason": str(error)})
+                log.error(
+                    "new inter-node credentials are invalid; keeping the previous ones",
+                    extra={
+                        "reason": str(error),
+                        "help": "correct the dynamic settings; the previous ones apply only until the node restarts",
+                    },
+                )
         assert self._login is not None, "a listener's security protocol cannot change while the node runs"
         return self._login
 
@@ -105,7 +111,9 @@ class SecuredNetwork:
         if address not in self._failure_logged_ms:
             self._failure_logged_ms[address] = now_ms
             extra = {"address": address, "listener": self._listener_name, "reason": reason}
-            log.warning("authentication with another node failed", extra=extra)
+            log.warning(
+                "authentication with another node failed", extra={**extra, "help": "check the certificates and credentials of both nodes"}
+            )
 
     async def _secured(self, plain_socket: Socket, context: ssl.SSLContext, host: str) -> TlsStream:
         loop = asyncio.get_running_loop()

@@ -198,7 +198,10 @@ class TlsContexts:
         try:
             self._loaded[name] = self._load(settings, name, now_ms)
         except SettingError as error:
-            log.error("renewed certificate cannot be used; keeping the old one", extra={"listener": name, "reason": str(error)})
+            log.error(
+                "renewed certificate cannot be used; keeping the old one",
+                extra={"listener": name, "reason": str(error), "help": "fix the file before the old certificate expires"},
+            )
             return
         if is_renewed:
             log.info("certificates were reloaded", extra={"listener": name})

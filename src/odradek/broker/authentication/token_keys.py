@@ -115,13 +115,19 @@ class TokenKeys:
         try:
             keys = _fetched(self._url)
         except (OSError, ValueError, HTTPException) as error:
-            log.warning("cannot refresh the JWKS; keeping the old keys", extra={"url": self._url, "reason": str(error)})
+            log.warning(
+                "cannot refresh the JWKS; keeping the old keys",
+                extra={"url": self._url, "reason": str(error), "help": "check that the identity provider responds"},
+            )
         with self._lock:
             if keys is not None and number > self._applied_fetch:
                 if keys.skipped != self._keys.skipped:
                     self._report_skipped(keys)
                 if not keys.keys:
-                    log.error("the JWKS has no usable signing key; rejecting all tokens", extra={"url": self._url})
+                    log.error(
+                        "the JWKS has no usable signing key; rejecting all tokens",
+                        extra={"url": self._url, "help": "the identity provider must publish an RSA, EC or OKP signing key"},
+                    )
                 self._keys = keys
                 self._applied_fetch = number
             self._finished_fetch = max(self._finished_fetch, number)
@@ -129,7 +135,10 @@ class TokenKeys:
     def _report_skipped(self, keys: SigningKeys) -> None:
         if keys.skipped:
             reasons = "; ".join(keys.skipped[:REASONS_MAX])
-            log.warning("skipping unusable entries of the JWKS", extra={"url": self._url, "reason": reasons})
+            log.warning(
+                "skipping unusable entries of the JWKS",
+                extra={"url": self._url, "reason": reasons, "help": "only RSA, EC and OKP signing keys are used"},
+            )
 
 
 class _NoDowngrade(urllib.request.HTTPRedirectHandler):

@@ -71,7 +71,13 @@ class TokenValidators:
             _check_unsigned_is_intended(settings, listener_name, handler, rules)
             if listener_name not in self._warned:
                 self._warned.add(listener_name)
-                log.warning("OAUTHBEARER accepts unsigned tokens", extra={"listener": listener_name})
+                log.warning(
+                    "OAUTHBEARER accepts unsigned tokens",
+                    extra={
+                        "listener": listener_name,
+                        "help": "any client can claim any identity; outside tests, set sasl.oauthbearer.jwks.endpoint.url",
+                    },
+                )
             return lambda: BearerExchange(unsigned_claims, rules)
         if handler == UNSIGNED_TOKEN_HANDLER:
             raise SettingError(
@@ -99,7 +105,14 @@ class TokenValidators:
         warning = f"{listener_name} {expected.name}"
         if warning not in self._warned:
             self._warned.add(warning)
-            log.warning("OAUTHBEARER has no expected value for a claim", extra={"listener": listener_name, "missing": expected.name})
+            log.warning(
+                "OAUTHBEARER has no expected value for a claim",
+                extra={
+                    "listener": listener_name,
+                    "missing": expected.name,
+                    "help": "set the missing setting; until then, the listener may accept tokens that were issued for another service",
+                },
+            )
 
     def _verifier(self, url: str, refresh_ms: int) -> Callable[[str], Claims]:
         # Imported here because it loads urllib, which nodes without signed tokens do not need.

@@ -94,7 +94,13 @@ class AutoTopicCreation:
             if self._refused_topics.is_news(AUTO_CREATE_TOPICS_MAX.name, ""):
                 log.warning(
                     "automatic topic creation is suspended: the cluster has reached odradek.auto.create.topics.max",
-                    extra={"topic": names[0], "topics_max": topics_max, "client_id": context.client_id, "client_host": context.client_host},
+                    extra={
+                        "topic": names[0],
+                        "topics_max": topics_max,
+                        "client_id": context.client_id,
+                        "client_host": context.client_host,
+                        "help": "create topics explicitly, or raise the setting",
+                    },
                 )
             return dict.fromkeys(names, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
         return await self._create(names, context, lambda request: self._controller.request(request, context))
@@ -134,7 +140,10 @@ class AutoTopicCreation:
         self._refused_topics.forget(name)
         extra = {"topic": name, "client_id": context.client_id, "client_host": context.client_host}
         if self._deleted_topics.take_out(name):
-            log.warning("deleted topic was recreated because a client requested it (auto.create.topics.enable)", extra=extra)
+            log.warning(
+                "deleted topic was recreated because a client requested it (auto.create.topics.enable)",
+                extra={**extra, "help": "stop the client, or set auto.create.topics.enable=false"},
+            )
         else:
             log.info("topic was auto-created on a client's request", extra=extra)
 

@@ -31,6 +31,7 @@ from odradek.metadata.image import MetadataImage
 log = logging.getLogger("odradek.broker.dynamic_configuration")
 
 T = TypeVar("T")
+_INVALID_SETTING_HELP = "correct the dynamic setting; the previous value or the default applies until then"
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,7 +119,7 @@ class DynamicConfiguration:
         try:
             return topic_log_configuration(overrides, self._current)
         except SettingError as error:
-            log.error("cannot apply the topic's settings", extra={"topic": topic, "reason": str(error)})
+            log.error("cannot apply the topic's settings", extra={"topic": topic, "reason": str(error), "help": _INVALID_SETTING_HELP})
         return topic_log_configuration({name: text for name, text in overrides.items() if _is_readable(name, text)}, self._current)
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
@@ -134,7 +135,7 @@ class DynamicConfiguration:
             after = merged_settings(self._static, self._cluster, self._own)
             refuse_contradictions(after)
         except SettingError as error:
-            log.error("settings were not changed", extra={"reason": str(error)})
+            log.error("settings were not changed", extra={"reason": str(error), "help": _INVALID_SETTING_HELP})
             return
         self._replace(after, image)
 
@@ -156,7 +157,7 @@ class DynamicConfiguration:
 def _taken(stored: Mapping[str, str], of_whom: str, *, is_per_broker: bool) -> Mapping[str, str]:
     taken, complaints = applicable(stored, is_per_broker=is_per_broker)
     for complaint in complaints:
-        log.error("ignoring an invalid stored setting", extra={"of": of_whom, "reason": complaint})
+        log.error("ignoring an invalid stored setting", extra={"of": of_whom, "reason": complaint, "help": _INVALID_SETTING_HELP})
     _warn_of_inert(DYNAMIC_SETTINGS, taken, of_whom)
     return taken
 

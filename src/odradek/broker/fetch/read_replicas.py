@@ -96,5 +96,8 @@ def read_replicas(
     if selector_class == RACK_AWARE:
         return ReadReplicas(partitions, metadata, endpoints)
     if selector_class is not None:
-        log.warning("unknown replica selector: consumers fetch from leaders", extra={"class": selector_class, "known": RACK_AWARE})
+        log.warning(
+            "unknown replica selector: consumers fetch from leaders",
+            extra={"class": selector_class, "known": RACK_AWARE, "help": "set replica.selector.class to the known class"},
+        )
     return None

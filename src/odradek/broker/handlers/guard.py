@@ -136,7 +136,13 @@ def _tell_of_stranger(context: RequestContext) -> None:
         return
     _strangers.add(stranger)
     extra = {"principal": stranger[0], "host": stranger[1], "request": apis.api_of(context.api_key).name}
-    log.warning("inter-node request was denied: a node's principal must be in super.users", extra=extra)
+    log.warning(
+        "inter-node request was denied: a node's principal must be in super.users",
+        extra={
+            **extra,
+            "help": "if the host is a node, add the principal to super.users on every node; no controller can be elected until then",
+        },
+    )
 
 
 def _take_out(access: Access, node: Node, need: Need, request: Message, context: RequestContext) -> Steps[list[Message]]:

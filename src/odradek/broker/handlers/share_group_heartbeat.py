@@ -50,4 +50,7 @@ async def _initialize(node: Node, change: StateChange, context: RequestContext) 
         errors = [error for error in (await complete_change(node, change, context)).values() if error is not None]
         if errors:
             extra = {"group": change.group_id, "partitions": len(errors), "error": errors[0].code.name}
-            log.warning("share partitions could not be initialized; the next heartbeat retries", extra=extra)
+            log.warning(
+                "share partitions could not be initialized; the next heartbeat retries",
+                extra={**extra, "help": "if this persists, check that __share_group_state exists and has leaders"},
+            )

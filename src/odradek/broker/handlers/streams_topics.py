@@ -48,7 +48,15 @@ async def create_internal_topics(node: Node, group_id: str, missing: TopicsMissi
         errors = await _create(node, missing.topics, min(missing.interval_ms, WAIT_MS_MAX), context)
         if errors and errors != creation.error_by_topic:
             topic, reason = next(iter(errors.items()))
-            log.warning("cannot create the internal topics of a streams group", extra={"group": group_id, "topic": topic, "reason": reason})
+            log.warning(
+                "cannot create the internal topics of a streams group",
+                extra={
+                    "group": group_id,
+                    "topic": topic,
+                    "reason": reason,
+                    "help": "check that replication.factor does not exceed the number of brokers; the group retries",
+                },
+            )
         creation.error_by_topic = errors
     failures = [f"{name} ({creation.error_by_topic[name]})" for name in names if name in creation.error_by_topic]
     if failures:

@@ -264,7 +264,13 @@ class LogCleaner:
             self._uncleanable[held.topic_partition] = held
             self._exceeded_limits[held.topic_partition] = record_bytes_max
             extra = {"partition": str(held.topic_partition), "reason": str(error)}
-            log.error("log is not compacted until max.decompressed.message.bytes is raised", extra=extra)
+            log.error(
+                "log is not compacted until max.decompressed.message.bytes is raised",
+                extra={
+                    **extra,
+                    "help": "raise the topic's limit to the size in the reason; until then, timestamp lookups in that batch fail too",
+                },
+            )
         except Exception as error:  # an error in one log must not stop the cleaning of the others
             self._failed(held, error)
             if is_out_of_space(error):
@@ -331,10 +337,22 @@ class LogCleaner:
         if held.is_offline:
             return
         if isinstance(error, NoRoom) or (isinstance(error, OSError) and is_shortage(error)):
-            log.warning("compaction is postponed until there is disk space for another segment", extra=extra)
+            log.warning(
+                "compaction is postponed until there is disk space for another segment",
+                extra={
+                    **extra,
+                    "help": (
+                        "free up to segment.bytes of disk space; "
+                        "compaction is retried when the free space has grown or the topic's settings change"
+                    ),
+                },
+            )
             self._postpone(held)
         elif isinstance(error, CleanerEnded):
-            log.warning("compaction is postponed because the cleaner process exited", extra=extra)
+            log.warning(
+                "compaction is postponed because the cleaner process exited",
+                extra={**extra, "help": "SIGKILL suggests that the machine ran out of memory"},
+            )
             self._postpone(held)
         elif isinstance(error, OSError):
             log.error("compaction failed because of a disk error", extra=extra)

@@ -36,5 +36,7 @@ def disk_pool(threads: int = POOL_THREADS) -> ThreadPoolExecutor:
     except RuntimeError as error:
         together.abort()
         pool.shutdown(wait=True, cancel_futures=True)
-        raise StartRefused(f"cannot start {threads} disk threads: {error}") from error
+        raise StartRefused(
+            f"cannot start {threads} disk threads: {error}; raise the user's process limit (ulimit -u, TasksMax=)"
+        ) from error
     return pool

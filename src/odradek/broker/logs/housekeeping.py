@@ -343,7 +343,9 @@ class LogHousekeeping:
         if removal.cancelled():
             return
         for path, is_directory, error in removal.result():
-            log.warning("failed to remove deleted files; retrying", extra={"path": path, "reason": str(error)})
+            log.warning(
+                "failed to remove deleted files; retrying", extra={"path": path, "reason": str(error), "help": "check the file permissions"}
+            )
             self._logs.deletions.add_again(path, self._clock.monotonic_ms() + REMOVAL_RETRY_MS, is_directory=is_directory)
 
     async def _forget_gone_logs(self) -> None:

@@ -104,7 +104,14 @@ class ReplicaMoves:
             if has_moved:
                 await self._note_moved(partition)
         except (OSError, StorageFailure) as error:
-            log.error("replica could not be moved", extra={**extra, "reason": str(error)})
+            log.error(
+                "replica could not be moved",
+                extra={
+                    **extra,
+                    "reason": str(error),
+                    "help": "the replica stays in its log directory; fix the destination, and request the move again",
+                },
+            )
         finally:
             if self._moves.get(partition.topic_partition) is move:
                 del self._moves[partition.topic_partition]

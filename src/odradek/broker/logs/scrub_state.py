@@ -53,7 +53,14 @@ class ScrubState:
         except FileNotFoundError:
             return
         except (OSError, ValueError, KeyError, TypeError) as error:
-            log.warning("the scrubber's state is unreadable, so it starts a new pass", extra={"path": self._path, "reason": str(error)})
+            log.warning(
+                "the scrubber's state is unreadable, so it starts a new pass",
+                extra={
+                    "path": self._path,
+                    "reason": str(error),
+                    "help": "check the disk; known corrupt ranges are served until the pass finds them again",
+                },
+            )
         self._saved = self._encoded()
 
     async def save(self) -> None:

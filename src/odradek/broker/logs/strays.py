@@ -54,5 +54,9 @@ def set_strays_aside(logs: LogDirectories, image: MetadataImage) -> None:
             continue
         log.warning(
             "log belongs to no partition of the cluster and is set aside",
-            extra={"partition": str(held.topic_partition), "renamed_to": held.directory},
+            extra={
+                "partition": str(held.topic_partition),
+                "renamed_to": held.directory,
+                "help": "delete the renamed directory if you do not need it",
+            },
         )

@@ -67,8 +67,12 @@ class MetricsEndpoint:
         except OSError as error:
             reason = (error.strerror or str(error)).lower()
             if probes:
-                raise StartRefused(f"cannot listen on {address.host}:{address.port} for health probes: {reason}") from error
-            raise StartRefused(f"cannot listen on {address.host}:{address.port} for metrics: {reason}") from error
+                raise StartRefused(
+                    f"cannot listen on {address.host}:{address.port} for health probes: {reason}; choose another port with --health-port"
+                ) from error
+            raise StartRefused(
+                f"cannot listen on {address.host}:{address.port} for metrics: {reason}; choose another port with --metrics-port"
+            ) from error
         self._socket.setblocking(False)
         self._server: asyncio.Server | None = None
         self._is_closed = False

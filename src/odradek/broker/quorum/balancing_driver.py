@@ -188,7 +188,10 @@ class BalancingDriver:
 
     def _on_failure(self, partition: TopicPartition, reason: str) -> None:
         self.counts["rejected"] += 1
-        log.warning("self-balancing cannot move a partition", extra={"partition": str(partition), "reason": reason})
+        log.warning(
+            "self-balancing cannot move a partition",
+            extra={"partition": str(partition), "reason": reason, "help": "no action is needed; the move is planned again later"},
+        )
 
     async def _reassign(self, targets: Mapping[TopicPartition, Sequence[int] | None]) -> set[TopicPartition]:
         if not targets:

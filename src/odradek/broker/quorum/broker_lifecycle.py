@@ -38,6 +38,7 @@ _TRY_AGAIN = frozenset({ErrorCode.KAFKA_STORAGE_ERROR, ErrorCode.NOT_CONTROLLER,
 HEARTBEAT_INTERVAL_MS_MIN = 10
 # After a failed heartbeat, a whole interval would leave little of the session for a new connection.
 HEARTBEAT_RETRY_MS = 250
+_NO_CONTROLLER_HELP = "check that the quorum has a leader, and that this broker can reach it"
 
 
 class BrokerLifecycle:
@@ -113,7 +114,10 @@ class BrokerLifecycle:
         waited_s = self._waits.due("unfencing", asyncio.get_running_loop().time())
         if waited_s is not None:
             extra = {"node": self._node_id, "address": self._controller_address(), "waited_s": waited_s, "reason": obstacle}
-            log.warning("waiting for the controller to unfence this broker", extra=extra)
+            log.warning(
+                "waiting for the controller to unfence this broker",
+                extra={**extra, "help": "if this broker is catching up and its offset does not grow, check the controller's log"},
+            )
         await asyncio.sleep(CATCH_UP_PAUSE_S)
 
     def _is_line_due(self, request: str, refusal: RequestRefused) -> bool:
@@ -161,15 +165,26 @@ class BrokerLifecycle:
             # A previous session expires within seconds. One that lasts belongs to another running broker.
             waited_s = self._waits.due("node id", asyncio.get_running_loop().time())
             if waited_s is not None and waited_s >= REPEAT_S:
-                log.warning("waiting for another broker to release this node.id", extra=self._log_fields(refusal))
+                log.warning(
+                    "waiting for another broker to release this node.id",
+                    extra={**self._log_fields(refusal), "help": "two running brokers have the same node.id; stop one of them"},
+                )
         if not self._is_line_due("registration", refusal):
             return
         if refusal.code is ErrorCode.DUPLICATE_BROKER_REGISTRATION:
             log.info("waiting for this broker's previous session to expire", extra=self._log_fields(refusal))
         elif refusal.code is ErrorCode.REQUEST_TIMED_OUT:
-            log.warning("waiting for a controller to register this broker", extra=self._log_fields(refusal))
+            log.warning(
+                "waiting for a controller to register this broker", extra={**self._log_fields(refusal), "help": _NO_CONTROLLER_HELP}
+            )
         else:
-            log.warning("broker registration was rejected; retrying", extra=self._log_fields(refusal))
+            log.warning(
+                "broker registration was rejected; retrying",
+                extra={
+                    **self._log_fields(refusal),
+                    "help": "check whether the controller's disk is full; a registration also waits for a change of feature levels",
+                },
+            )
 
     async def run(self) -> None:
         """Send heartbeats until controlled shutdown starts.
@@ -232,7 +247,13 @@ class BrokerLifecycle:
                     if heartbeat is not None and heartbeat.should_shut_down:
                         return True
                     await asyncio.sleep(LEAVING_PAUSE_S)
-        log.warning("controlled shutdown did not complete", extra={"node": self._node_id})
+        log.warning(
+            "controlled shutdown did not complete",
+            extra={
+                "node": self._node_id,
+                "help": "no controller responded in time, or its disk is full; other brokers take over when this broker's session expires",
+            },
+        )
         return False
 
     async def _try_heartbeat(self, *, want_shut_down: bool) -> BrokerHeartbeatResponse | None:
@@ -247,9 +268,14 @@ class BrokerLifecycle:
         if not self._is_line_due("heartbeat", refusal):
             return
         if refusal.code is ErrorCode.REQUEST_TIMED_OUT:
-            log.warning("waiting for a controller to respond to a heartbeat", extra=self._log_fields(refusal))
+            log.warning(
+                "waiting for a controller to respond to a heartbeat", extra={**self._log_fields(refusal), "help": _NO_CONTROLLER_HELP}
+            )
         else:
-            log.warning("broker heartbeat was rejected", extra=self._log_fields(refusal))
+            log.warning(
+                "broker heartbeat was rejected",
+                extra={**self._log_fields(refusal), "help": "check whether the controller's disk is full; the broker retries"},
+            )
 
     async def _heartbeat(self, *, want_fence: bool, want_shut_down: bool) -> BrokerHeartbeatResponse:
         knows_cordoned = self._publisher.image.features.metadata_version_or_minimum >= CORDONED_DIRECTORIES_SINCE

@@ -297,7 +297,10 @@ class ControllerDriver:
             except NoDescriptors as error:
                 # The records read so far stay applied. The rest is replayed once file descriptors are available.
                 if self._shortage_lines.due("replay", asyncio.get_running_loop().time()) is not None:
-                    log.warning("metadata log is waiting for a free file descriptor", extra={"reason": str(error)})
+                    log.warning(
+                        "metadata log is waiting for a free file descriptor",
+                        extra={"reason": str(error), "help": "raise the limit (ulimit -n, LimitNOFILE=), or lower max.connections"},
+                    )
                 asyncio.get_running_loop().call_later(SHORTAGE_RETRY_S, self._work.set)
                 return False
             # A leader that has committed a record of its own epoch has committed all earlier ones. Any later control records must be

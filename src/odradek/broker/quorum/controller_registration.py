@@ -66,7 +66,14 @@ class ControllerRegistration:
             except RequestRefused as refusal:
                 if self._failures.due(refusal.code, asyncio.get_running_loop().time()) is not None:
                     extra = {"node": self._node_id, "address": self._controller_address(), "error": refusal.code.name}
-                    log.warning("controller is not registered yet", extra={**extra, "reason": str(refusal)})
+                    log.warning(
+                        "controller is not registered yet",
+                        extra={
+                            **extra,
+                            "reason": str(refusal),
+                            "help": "the node retries; clients cannot discover this controller until then",
+                        },
+                    )
                 await asyncio.sleep(RETRY_PAUSE_S)
                 self._news.set()
 

@@ -27,7 +27,17 @@ def log_fencing(before: ClusterImage, after: ClusterImage, request: Message | No
         if old.is_fenced:
             log.info("unfenced a broker", extra={**extra, "cause": "it sends heartbeats and has caught up with the metadata"})
         elif request is None:
-            log.warning("fenced a broker", extra={**extra, "cause": controller.expiry_cause(node_id, old.epoch)})
+            log.warning(
+                "fenced a broker",
+                extra={
+                    **extra,
+                    "cause": controller.expiry_cause(node_id, old.epoch),
+                    "help": (
+                        "if its port refused a connection, its process has usually exited; "
+                        "for missed heartbeats, check its load, network and metadata disk"
+                    ),
+                },
+            )
         else:
             log.info("fenced a broker", extra={**extra, "cause": _cause(request)})
 

@@ -17,7 +17,7 @@ log = logging.getLogger("odradek.broker.raft_peers")
 REPORT_MS: Final = 60_000
 _REMEDY: Final = (
     "if this machine replaces a member of that cluster, stop it, empty its data directory and start it with --join; "
-    "otherwise stop or correct the sender"
+    "otherwise stop or correct the sender. Before you empty the directory, copy the records that this machine has accepted"
 )
 
 

@@ -82,7 +82,10 @@ class MetadataFlush:
         self._loop.run_in_executor(self._pool, work.run).add_done_callback(done)
 
     def _flush_later(self, error: NoDescriptors) -> None:
-        log.warning("metadata log is waiting for a free file descriptor", extra={"reason": str(error)})
+        log.warning(
+            "metadata log is waiting for a free file descriptor",
+            extra={"reason": str(error), "help": "raise the limit (ulimit -n, LimitNOFILE=), or lower max.connections"},
+        )
         self._loop.call_later(SHORTAGE_RETRY_S, self._flush_again)
 
     def _flush_again(self) -> None:

@@ -50,11 +50,26 @@ class QuorumWaits:
     def _note_unreachable(self, address: str, error: str, now_s: float) -> None:
         waited_s = self._waits.due(address, now_s)
         if waited_s is not None:
-            log.warning("waiting for another controller", extra={"address": address, "waited_s": waited_s, "reason": error})
+            log.warning(
+                "waiting for another controller",
+                extra={
+                    "address": address,
+                    "waited_s": waited_s,
+                    "reason": error,
+                    "help": "if the leader changes every few seconds, correct that controller's advertised.listeners",
+                },
+            )
 
     def _note_without_leader(self, address: str, error: str | None, now_s: float) -> None:
         self._result_by_address[address] = error or _RESPONDS
         waited_s = self._waits.due(_LEADER, now_s)
         if waited_s is not None:
             results = "; ".join(f"{controller}: {result}" for controller, result in sorted(self._result_by_address.items()))
-            log.warning("waiting for a quorum leader", extra={"waited_s": waited_s, "reason": results})
+            log.warning(
+                "waiting for a quorum leader",
+                extra={
+                    "waited_s": waited_s,
+                    "reason": results,
+                    "help": "a majority of the voters must run, and must reach each other and this node",
+                },
+            )

@@ -235,7 +235,9 @@ class RaftDriver:
             if self._node.is_whole_quorum:
                 await self._until_committed(self._node.log_end_offset)
         except (OSError, StorageFailure) as error:
-            raise StartRefused(f"cannot become quorum leader with {self._log.directory}: {error}") from error
+            raise StartRefused(
+                f"cannot become quorum leader with {self._log.directory}: {error}; check whether the disk is full, read-only or broken"
+            ) from error
 
     async def commit(self, batches: Sequence[ProposedBatch]) -> int:
         """Append `batches`, wait until they are committed, and return the high watermark.
@@ -485,7 +487,13 @@ class RaftDriver:
             self._log.append_fetched(data)
         except NoRoom as error:
             if self._shortage_lines.due("append", self._loop.time()) is not None:
-                log.error("metadata log has no disk space for the leader's records", extra={"reason": str(error)})
+                log.error(
+                    "metadata log has no disk space for the leader's records",
+                    extra={
+                        "reason": str(error),
+                        "help": "free disk space; until then, this controller does not count toward the quorum's majority",
+                    },
+                )
             self._decide(AppendRefused(self._log.end_offset))
 
     def _on_flushed(self, end_offset: int) -> None:

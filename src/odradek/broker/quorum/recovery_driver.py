@@ -142,7 +142,16 @@ class RecoveryDriver:
             now_ms = self._clock.monotonic_ms()
             records = controller.recovery.elections(controller.image, controller.leadership, keys, now_ms)
             if early := controller.recovery.starting_early(controller.image, records):
-                log.warning("unclean recovery elected replicas that may have deleted records", extra={"partitions": ",".join(early)})
+                log.warning(
+                    "unclean recovery elected replicas that may have deleted records",
+                    extra={
+                        "partitions": ",".join(early),
+                        "help": (
+                            "another replica's log starts later than the new leader's; "
+                            "if those records were deleted on purpose, repeat `odradek topic truncate`"
+                        ),
+                    },
+                )
             self._driver.write(records)
             elected_count += len(records)
             overdue |= controller.recovery.overdue(controller.image, keys, now_ms)

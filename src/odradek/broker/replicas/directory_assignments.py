@@ -68,7 +68,10 @@ class DirectoryAssignments:
         try:
             response = cast(AssignReplicasToDirsResponse, await self._controller.decide(request, AssignReplicasToDirsRequest.VERSION_MAX))
         except RequestRefused as refusal:
-            log.warning("assignment of replicas to directories was rejected", extra={"reason": str(refusal)})
+            log.warning(
+                "assignment of replicas to directories was rejected",
+                extra={"reason": str(refusal), "help": "check whether the controller's disk is full; the broker retries"},
+            )
             return False
         for directory in response.directories:
             for topic in directory.topics:

@@ -365,7 +365,15 @@ class _Fetcher:
         elif self._was_reached and now_ms - self._unreached_ms >= UNREACHED_MS_MIN:
             self._was_reached = False
             address = "unknown" if self._address is None else address_text(self._address)
-            log.warning("leader cannot be reached", extra={"leader": self._leader, "address": address, "reason": reason})
+            log.warning(
+                "leader cannot be reached",
+                extra={
+                    "leader": self._leader,
+                    "address": address,
+                    "reason": reason,
+                    "help": "if that broker is running, check the network between the two",
+                },
+            )
 
     # Fetch offsets outside the leader's local log
 
@@ -375,7 +383,7 @@ class _Fetcher:
         if start is None:
             log.error(
                 "cannot replicate: the leader has records in remote storage, which is not enabled on this node",
-                extra={"partition": str(partition.topic_partition)},
+                extra={"partition": str(partition.topic_partition), "help": "restart this broker with the same remote store as the others"},
             )
         elif not start.is_under_way(partition):
             self._tasks.create_task(self._follow_from(start, partition, log_start_offset), name="start of a tiered replica")

@@ -152,4 +152,10 @@ class Reachability:
         self.is_in_doubt = True
         if self._failed_rounds_count >= self._failed_rounds_min and not self.is_unreachable:
             self.is_unreachable = True
-            log.error("other brokers cannot connect to this broker", extra={"brokers": ",".join(map(str, witnesses))})
+            log.error(
+                "other brokers cannot connect to this broker",
+                extra={
+                    "brokers": ",".join(map(str, witnesses)),
+                    "help": "check its firewall and advertised.listeners; it hands its partitions over until they can connect",
+                },
+            )

@@ -133,7 +133,8 @@ class Withdrawals:
         now_s = asyncio.get_running_loop().time()
         if leaving_count and not self._reachability.is_unreachable and self._lines.due("leaving", now_s) is not None:
             log.warning(
-                "replicas that are corrupt or cannot write are leaving their leaderships and ISRs", extra={"replicas": leaving_count}
+                "replicas that are corrupt or cannot write are leaving their leaderships and ISRs",
+                extra={"replicas": leaving_count, "help": "an earlier error has the cause; the replicas return when it ends"},
             )
         if returning_count and self._lines.due("returning", now_s) is not None:
             log.info("withdrawn replicas are returning", extra={"replicas": returning_count})

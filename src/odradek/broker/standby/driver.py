@@ -122,7 +122,10 @@ class RoleDriver:
         now_ms = self._parts.clock.monotonic_ms()
         if problem and now_ms >= self._quiet_until_ms:
             self._quiet_until_ms = now_ms + WARNING_INTERVAL_MS
-            log.warning("standby is not making progress", extra={"reason": problem})
+            log.warning(
+                "standby is not making progress",
+                extra={"reason": problem, "help": "the standby keeps retrying; see `odradek standby status`"},
+            )
 
     # Following
 

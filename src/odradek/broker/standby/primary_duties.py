@@ -63,9 +63,15 @@ class PrimaryDuties:
             if self._parts.clock.monotonic_ms() >= check_ms:
                 check_ms += min(lease_ms // 2, LEASE_CHECK_MS_MAX)
                 if await self._context.commit(lambda image: expired_leases(image, self._parts.clock.now_ms(), lease_ms)):
-                    log.warning("a standby was away for longer than odradek.standby.lease.ms; tombstones are no longer kept for it")
+                    log.warning(
+                        "a standby was away for longer than odradek.standby.lease.ms; tombstones are no longer kept for it",
+                        extra={"help": "if that standby returns, run `odradek standby rejoin` on it"},
+                    )
                 if await self._context.commit(lambda image: backup_commands.expiry_records(image, self._parts.clock.now_ms(), lease_ms)):
-                    log.warning("a backup was away for longer than odradek.standby.lease.ms; its next start copies everything again")
+                    log.warning(
+                        "a backup was away for longer than odradek.standby.lease.ms; its next start copies everything again",
+                        extra={"help": "start the backup's service, or run `odradek backup forget`"},
+                    )
             await asyncio.sleep(RETRY_S)
 
     async def _check_own_settings(self) -> None:

@@ -130,7 +130,10 @@ def _admit(partition: Partition, size: int) -> None:
 
 def _log_saved(partition: Partition, first_offset: int, end_offset: int, path: str) -> None:
     extra = {"partition": str(partition.topic_partition), "first_offset": first_offset, "end_offset": end_offset, "path": path}
-    log.warning("saved records that the primary does not have; they are removed from the log", extra=extra)
+    log.warning(
+        "saved records that the primary does not have; they are removed from the log",
+        extra={**extra, "help": "inspect the file with `odradek log dump`, produce the records again if you need them, and delete it"},
+    )
 
 
 def _start(filesystem: FileSystem, path: str) -> File | None:

@@ -88,7 +88,10 @@ class StandbyService:
         commands = StandbyCommands(image=image, cluster_id=self.parts.cluster_id, now_ms=self.parts.clock.now_ms())
         records = commands.on_activation(link, protected)
         if not records and standby_state(image) is NO_STATE:
-            log.warning("odradek.standby.of has no effect, because this cluster has topics; `odradek standby rejoin` makes it a standby")
+            log.warning(
+                "odradek.standby.of has no effect, because this cluster has topics; `odradek standby rejoin` makes it a standby",
+                extra={"help": "to create a new standby instead, start it with empty log directories"},
+            )
         return records
 
     def connect(self, link: StandbyLink) -> PrimaryClient:

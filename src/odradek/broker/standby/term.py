@@ -91,7 +91,13 @@ class TermContext:
                 await driver.commit(records, is_atomic=is_atomic)
             except RequestRefused as error:
                 if error.code is not ErrorCode.NOT_CONTROLLER:
-                    log.error("standby could not store its metadata", extra={"reason": reason_of(error)})
+                    log.error(
+                        "standby could not store its metadata",
+                        extra={
+                            "reason": reason_of(error),
+                            "help": "free space for the metadata log; if the primary's ACLs or configs exceed one batch, delete some",
+                        },
+                    )
                 raise TermEnded from error
         return bool(records)
 

@@ -32,6 +32,7 @@ log = logging.getLogger("odradek.broker.tiering")
 
 # The interval at which a throttled copy rechecks the quota.
 QUOTA_PAUSE_S: Final = 0.2
+_FAILED_COPY_HELP: Final = "check the store, the credentials and the bucket's permissions; the local disk fills up meanwhile"
 
 
 @final
@@ -132,9 +133,12 @@ class SegmentCopier:
         if failures_count & (failures_count - 1) == 0:
             extra = {"segment": str(segment), "attempts": failures_count, "reason": str(error)}
             if isinstance(error, StoreUnavailable | OSError):
-                log.warning("failed to copy a segment to the remote store; retrying", extra=extra)
+                log.warning("failed to copy a segment to the remote store; retrying", extra={**extra, "help": _FAILED_COPY_HELP})
             else:
-                log.error("remote store rejected a segment, which stays on the local disk until the cause is fixed", extra=extra)
+                log.error(
+                    "remote store rejected a segment, which stays on the local disk until the cause is fixed",
+                    extra={**extra, "help": _FAILED_COPY_HELP},
+                )
 
     async def _wait_for_quota(self, size: int) -> None:
         clock = self._parts.clock

@@ -76,7 +76,15 @@ class SegmentExpirer:
             self._reported_gaps.add(identity)
             log.error(
                 "remote log metadata has no segments for offsets that were never deleted; the log start and the remote store are kept",
-                extra={"partition": str(partition.topic_partition), "first_offset": start.recorded, "end_offset": start.readable},
+                extra={
+                    "partition": str(partition.topic_partition),
+                    "first_offset": start.recorded,
+                    "end_offset": start.readable,
+                    "help": (
+                        "__remote_log_metadata has lost records, and reads of these offsets get UNKNOWN_SERVER_ERROR; "
+                        "to discard them, run DeleteRecords up to end_offset"
+                    ),
+                },
             )
 
     async def delete_all(self, remote: RemoteLog, reason: Callable[[], str | None]) -> None:

@@ -250,7 +250,16 @@ class MetadataTopic:
         if fetched.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
             # An unclean election has truncated the partition, or the topic was recreated.
             if reading.has_start:
-                log.warning("reloading the remote log metadata from the beginning", extra={"partition": reading.index})
+                log.warning(
+                    "reloading the remote log metadata from the beginning",
+                    extra={
+                        "partition": reading.index,
+                        "help": (
+                            "__remote_log_metadata has lost records, probably in an unclean election; "
+                            "`odradek tier check` lists the affected segments"
+                        ),
+                    },
+                )
             reading.reset()
             return False
         if fetched.error_code != ErrorCode.NONE:
@@ -271,7 +280,14 @@ class MetadataTopic:
                 check_crc(data, position, header)
                 records = [] if header.is_control() else decode_records(data, position)
             except CorruptRecords as error:
-                log.error("remote log metadata cannot be read", extra={"partition": reading.index, "reason": str(error)})
+                log.error(
+                    "remote log metadata cannot be read",
+                    extra={
+                        "partition": reading.index,
+                        "reason": str(error),
+                        "help": "__remote_log_metadata may have a corrupt batch; `odradek tier check` lists the affected segments",
+                    },
+                )
                 records = []
             for record in records:
                 if record.offset >= reading.next_offset:

@@ -225,7 +225,12 @@ class TieredStorage:
                 report_at_ms[identity] = LONG_MAX
                 log.warning(
                     "remote segments belong to no tiered topic and are kept, because no deletion is on record",
-                    extra={"partition": str(segments[0].topic_partition), "topic_id": uuid_to_text(topic_id), "segments": len(segments)},
+                    extra={
+                        "partition": str(segments[0].topic_partition),
+                        "topic_id": uuid_to_text(topic_id),
+                        "segments": len(segments),
+                        "help": "if no cluster needs the records, delete the objects under TOPIC-TOPICID/ in the remote store",
+                    },
                 )
         self._report_at_ms = report_at_ms
 

@@ -119,7 +119,10 @@ async def _check_store(settings: Settings, *, may_exit: bool) -> None:
     except StoreError as error:
         if may_exit and isinstance(error, StoreRefused):
             raise
-        log.error("the backup cannot use its bucket, and keeps retrying", extra={"reason": str(error)})
+        log.error(
+            "the backup cannot use its bucket, and keeps retrying",
+            extra={"reason": str(error), "help": "correct the cause; new environment variables need a restart"},
+        )
 
 
 async def _run_until_stopped(service: BackupService, on_ready: Callable[[], None]) -> None:
@@ -144,4 +147,7 @@ async def _store_last_point(service: BackupService, is_stopped: asyncio.Event) -
             await service.reach_point()
     except TimeoutError:
         reason = service.problem or f"it took more than {LAST_POINT_TIMEOUT_S:g} s"
-        log.warning("the backup stops without a last point; its next start copies the remaining records", extra={"reason": reason})
+        log.warning(
+            "the backup stops without a last point; its next start copies the remaining records",
+            extra={"reason": reason, "help": "keep the data directory until the service has run again"},
+        )

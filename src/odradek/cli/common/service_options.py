@@ -67,7 +67,9 @@ def peer_tls(options: argparse.Namespace) -> ssl.SSLContext | None:
     try:
         return None if options.tls_ca is None else trusting_context(options.tls_ca, trusts_intermediates=True)
     except OSError as error:
-        raise StartRefused(f"--tls-ca {options.tls_ca} cannot be used: {error.strerror or error}") from error
+        raise StartRefused(
+            f"--tls-ca {options.tls_ca} cannot be used: {error.strerror or error}; it must be a readable file in PEM format"
+        ) from error
 
 
 def access_settings(options: argparse.Namespace) -> AccessSettings:
@@ -81,7 +83,7 @@ def access_settings(options: argparse.Namespace) -> AccessSettings:
     try:
         super_users = None if options.super_users is None else super_users_of(options.super_users)
     except Misuse as error:
-        raise StartRefused(f"--super-users: {error}") from error
+        raise StartRefused(f"--super-users: {error}; write the list as 'User:admin;User:node'") from error
     return AccessSettings(
         users=options.users,
         has_acls=options.kafka_acls,

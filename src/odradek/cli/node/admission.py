@@ -91,7 +91,10 @@ def admit(
             raise
         # After an outage of the whole cluster, no broker serves until a majority of the voters has started.
         if contacts:
-            log.warning("starting before the rest of the cluster", extra={"reason": failure.what})
+            log.warning(
+                "starting before the rest of the cluster",
+                extra={"reason": failure.what, "help": "this is expected when the whole cluster restarts or moves"},
+            )
         controllers = _listed_controllers(listed, settings)
         return [replace(membership, listed_controllers=controllers) for membership in stored]
 
@@ -196,5 +199,8 @@ def _join_all(
         if replaced_ids and not options.accept_data_loss:
             check_no_sole_replicas(found.addresses, login, replaced_ids)
     for node_id in replaced_ids:
-        log.warning(f"node {node_id} has lost its data: it starts empty and replicates from the other nodes")
+        log.warning(
+            f"node {node_id} has lost its data: it starts empty and replicates from the other nodes",
+            extra={"help": "keep the other nodes up until `odradek cluster status` shows that it has caught up"},
+        )
     return memberships

@@ -57,7 +57,10 @@ async def await_cluster(
             if clock() >= next_log_s:
                 next_log_s = clock() + LOG_INTERVAL_S
                 extra = {"machines": ",".join(map(str, missing)), "reason": reason}
-                log.warning("waiting for the other machines of --join", extra=extra)
+                log.warning(
+                    "waiting for the other machines of --join",
+                    extra={**extra, "help": "start them with the same --join list, and open their controller ports"},
+                )
             await asyncio.sleep(CHECK_INTERVAL_S)
 
 

@@ -69,7 +69,17 @@ def write_member_file(data: Path, known: KnownCluster) -> None:
         if not path.exists() or path.read_bytes() != content:
             RealFileSystem().replace(str(path), content, sync=True)
     except OSError as error:
-        log.warning("cannot record which cluster this machine belongs to", extra={"file": str(path), "reason": error.strerror})
+        log.warning(
+            "cannot record which cluster this machine belongs to",
+            extra={
+                "file": str(path),
+                "reason": error.strerror,
+                "help": (
+                    "make the file's folder writable, or always start with --join; "
+                    "otherwise this machine creates a new cluster after losing its disk"
+                ),
+            },
+        )
 
 
 def keep_member_file(data: Path, settings: Settings, local_ids: Collection[int], report: ReadyReport) -> None:

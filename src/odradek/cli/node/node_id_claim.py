@@ -47,7 +47,10 @@ async def release_node_id(admin: AdminClient, node_id: int) -> None:
         if (await admin.describe_topics([topic])).topics[topic].partitions:
             (await admin.delete_topics([topic])).all()
     except ClientError as error:
-        log.warning("could not delete the topic that reserved the node id", extra={"topic": topic, "reason": str(error)})
+        log.warning(
+            "could not delete the topic that reserved the node id",
+            extra={"topic": topic, "reason": str(error), "help": "delete it with `odradek topic delete`"},
+        )
 
 
 async def _claim(admin: AdminClient, node_id: int) -> bool:

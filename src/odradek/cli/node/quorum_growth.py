@@ -117,7 +117,14 @@ class _Candidate:
             except ClientError as error:
                 failures_count += 1
                 if failures_count == FAILURES_BEFORE_WARNING:
-                    log.warning("controller is not a voter yet", extra={"node": self._node_id, "reason": str(error)})
+                    log.warning(
+                        "controller is not a voter yet",
+                        extra={
+                            "node": self._node_id,
+                            "reason": str(error),
+                            "help": "the node serves clients and retries; `odradek quorum add-voter` adds a voter manually",
+                        },
+                    )
             await asyncio.sleep(CHECK_INTERVAL_S)
         await releasing
         if self._raising is not None:

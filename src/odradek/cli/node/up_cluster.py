@@ -207,7 +207,10 @@ def _metrics_of(first: MetricsAddress | None, position: int) -> MetricsAddress |
 
 def _format(folder: Path, settings_by_node: Mapping[int, Settings], only: Collection[int] | None = None) -> None:
     for node_id in format_nodes(folder, settings_by_node, only):
-        log.warning(f"node {node_id} has lost its data: it starts empty and replicates from the other nodes")
+        log.warning(
+            f"node {node_id} has lost its data: it starts empty and replicates from the other nodes",
+            extra={"help": "keep the other nodes up until `odradek cluster status` shows that it has caught up"},
+        )
 
 
 def _prepare(options: argparse.Namespace, folder: Path, settings_by_node: Mapping[int, Settings], node_id: int) -> None:

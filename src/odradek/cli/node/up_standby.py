@@ -41,7 +41,10 @@ def standby_properties(options: argparse.Namespace, given: Mapping[str, str], di
     image = _stored_image(directories)
     state = standby_state(image)
     if state.role not in (STANDBY, PROMOTING) and state.generation:
-        log.warning("--standby-of has no effect, because this cluster was promoted")
+        log.warning(
+            "--standby-of has no effect, because this cluster was promoted",
+            extra={"help": "remove the option, or make the cluster a standby again with `odradek standby rejoin`"},
+        )
         return {}
     link = link_of(context)
     if state.role not in (STANDBY, PROMOTING):

@@ -21,14 +21,15 @@ def check_identities(directories: Sequence[LogDirectory], *, node_id: int, clust
     for directory in directories:
         meta = directory.meta
         if meta.cluster_id != expected:
-            raise StartRefused(f"{directory.path} belongs to cluster {meta.cluster_id}, not to {expected}")
+            raise StartRefused(f"{directory.path} belongs to cluster {meta.cluster_id}, not to {expected}; correct log.dirs")
         if meta.node_id != node_id:
-            raise StartRefused(f"{directory.path} belongs to node {meta.node_id}, and node.id is {node_id}")
+            raise StartRefused(f"{directory.path} belongs to node {meta.node_id}, and node.id is {node_id}; correct node.id or log.dirs")
         if meta.directory_id is None:
             continue
         if meta.directory_id in path_by_id:
             raise StartRefused(
-                f"{directory.path} and {path_by_id[meta.directory_id]} have the same directory.id {uuid_to_text(meta.directory_id)}"
+                f"{directory.path} and {path_by_id[meta.directory_id]} have the same directory.id {uuid_to_text(meta.directory_id)}; "
+                "one is a copy, so remove it from log.dirs"
             )
         path_by_id[meta.directory_id] = directory.path
     return expected

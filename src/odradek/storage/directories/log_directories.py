@@ -217,7 +217,10 @@ class LogDirectories:
     def _set_copy_aside(self, copy: Copy) -> None:
         name = leaving_directory_name(copy.found.topic_partition, self._suffix_for(copy.topic_id), self._rng)
         path = f"{copy.opening.directory.path}/{name}"
-        log.warning("log belongs to no partition of the cluster and is set aside", extra={"directory": copy.directory, "renamed_to": path})
+        log.warning(
+            "log belongs to no partition of the cluster and is set aside",
+            extra={"directory": copy.directory, "renamed_to": path, "help": "delete the renamed directory if you do not need it"},
+        )
         self._filesystem.rename(copy.directory, path)
         self._delete_later(path, copy.found.configuration)
         copy.opening.logs.remove(copy.found)
@@ -236,7 +239,10 @@ class LogDirectories:
                 self._unopened.add(directory, found)
                 log.error("log cannot be opened", extra={"directory": found.location.directory, "reason": str(found.obstacle)})
             elif found.is_foreign:
-                log.warning("ignoring a directory that is named like a log but holds none", extra={"directory": found.location.directory})
+                log.warning(
+                    "ignoring a directory that is named like a log but holds none",
+                    extra={"directory": found.location.directory, "help": "move it out of the log directory"},
+                )
             else:
                 continue
             settled_count += 1

@@ -118,10 +118,13 @@ class LogDirectory:
             error.filename = f"{path}/{META_PROPERTIES}"
             raise
         if meta is None:
-            raise StartRefused(f"{path} has no {META_PROPERTIES}: format it first (odradek storage format)")
+            raise StartRefused(
+                f"{path} has no {META_PROPERTIES}: format it first (odradek storage format). "
+                "If it had data, do not format it: its disk is not mounted, or log.dirs is wrong"
+            )
         lock = filesystem.lock(f"{path}/{LOCK_FILE}")
         if lock is None:
-            raise StartRefused(f"{path} is in use by another node: its {LOCK_FILE} is held")
+            raise StartRefused(f"{path} is in use by another node: its {LOCK_FILE} is held; stop that node, or use another directory")
         return cls(filesystem, path, lock, meta)
 
     def note_shortage(self, error: OSError, now_ms: int) -> None:
@@ -278,5 +281,12 @@ class LogDirectory:
         try:
             return read_offset_checkpoint(self._filesystem, f"{self.path}/{name}")
         except CorruptCheckpoint as error:
-            log.warning("checkpoint is unreadable and is treated as empty", extra={"directory": self.path, "reason": str(error)})
+            log.warning(
+                "checkpoint is unreadable and is treated as empty",
+                extra={
+                    "directory": self.path,
+                    "reason": str(error),
+                    "help": "a power loss can cause this; the start takes longer, and deleted records may reappear until retention runs",
+                },
+            )
             return {}

@@ -47,11 +47,17 @@ def check_metadata_location(filesystem: FileSystem, configured: str, directories
     if is_begun:
         return
     if unreadable:
-        raise StartRefused(f"{configured} has no metadata log, and {unreadable[0]}, which may hold it, cannot be read")
+        raise StartRefused(
+            f"{configured} has no metadata log, and {unreadable[0]}, which may hold it, cannot be read; "
+            "check the permissions, repair the disk, or restore a backup"
+        )
     for path in directories:
         used = _trace_of_use(filesystem, path)
         if used is not None:
-            raise StartRefused(f"{configured} has no metadata log, but {path} has been in use (it holds {used}): {_ADVICE}")
+            raise StartRefused(
+                f"{configured} has no metadata log, but {path} has been in use (it holds {used}): {_ADVICE}. "
+                "Also check that its disk is mounted"
+            )
 
 
 def _is_begun(filesystem: FileSystem, directory: str) -> bool:

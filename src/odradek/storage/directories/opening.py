@@ -60,7 +60,10 @@ def open_directories(
                 reason_by_path[path] = f"{error.filename or path} cannot be read: {error.strerror or error}"
         directories = [directory for directory in opened if directory.path in paths]
         if not directories:
-            raise StartRefused(f"no log directory can be used ({'; '.join(reason_by_path.values())})")
+            raise StartRefused(
+                f"no log directory can be used ({'; '.join(reason_by_path.values())}); "
+                "check the permissions, repair the disk, or restore a backup"
+            )
         for reason in reason_by_path.values():
             log.error("log directory is offline", extra={"reason": reason})
         found_cluster_id = check_identities(opened, node_id=node_id, cluster_id=cluster_id)

@@ -30,7 +30,9 @@ class LargeFileCloser:
         try:
             threading.Thread(target=self._close_given, name="odradek-closing", daemon=True).start()
         except RuntimeError as error:
-            raise StartRefused(f"cannot start the thread that closes files: {error}") from error
+            raise StartRefused(
+                f"cannot start the thread that closes files: {error}; raise the user's process limit (ulimit -u, TasksMax=)"
+            ) from error
 
     def close(self, descriptor: int) -> None:
         """Close a small file immediately and a large one in the background."""

@@ -86,7 +86,10 @@ class DelayedDeletions:
         if is_directory:
             foreign = remove_deleted_log(self._filesystem, path)
             if foreign:
-                log.warning("keeping files that do not belong to a log", extra={"directory": path, "files": ", ".join(foreign)})
+                log.warning(
+                    "keeping files that do not belong to a log",
+                    extra={"directory": path, "files": ", ".join(foreign), "help": "move these files out of the log directory"},
+                )
         else:
             self._filesystem.unlink(path)
 

@@ -49,7 +49,15 @@ def raise_descriptor_limit() -> int:
     try:
         resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
     except (OSError, ValueError) as error:
-        log.warning("limit of open files could not be raised", extra={"limit": soft, "wanted": wanted, "reason": str(error)})
+        log.warning(
+            "limit of open files could not be raised",
+            extra={
+                "limit": soft,
+                "wanted": wanted,
+                "reason": str(error),
+                "help": "raise the limit (ulimit -n, LimitNOFILE=), or lower max.connections",
+            },
+        )
         return soft
     return wanted
 

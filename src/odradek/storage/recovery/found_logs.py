@@ -59,7 +59,10 @@ def find_strays(filesystem: FileSystem, opening: DirectoryOpening, is_wanted: Ca
         if any(is_file_of_log(name) for name in filesystem.list_names(directory)):
             strays.append(Copy(opening, found, topic_id_in(filesystem, directory)))
         else:
-            log.warning("ignoring a directory that is named like a log but holds none", extra={"directory": directory})
+            log.warning(
+                "ignoring a directory that is named like a log but holds none",
+                extra={"directory": directory, "help": "move it out of the log directory"},
+            )
             opening.logs.remove(found)
     return strays
 

@@ -49,7 +49,14 @@ def _set_contents_aside(location: LogLocation, names: list[str]) -> None:
     filesystem, directory = location.filesystem, location.directory
     if any(name.endswith(LOG_SUFFIX) and filesystem.size(f"{directory}/{name}") for name in names):
         path = f"{directory.rpartition('/')[0]}/{leaving_directory_name(location.topic_partition, STRAY_DIRECTORY_SUFFIX, location.rng)}"
-        log.warning("log lost its topic id in a crash and starts empty", extra={"directory": directory, "renamed_to": path})
+        log.warning(
+            "log lost its topic id in a crash and starts empty",
+            extra={
+                "directory": directory,
+                "renamed_to": path,
+                "help": "the machine lost power before the log was first flushed; the renamed directory has its previous contents",
+            },
+        )
         filesystem.rename(directory, path)
         filesystem.make_directories(directory)
         return

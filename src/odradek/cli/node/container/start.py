@@ -33,7 +33,10 @@ def start_from_environment(options: argparse.Namespace) -> int:
     start_logging(options)
     node = read_environment(environment, Path("/"), options.file, parse_assignments(options.set, option="--set"))
     if node.ignored:
-        log.warning("ignoring environment variables that have no effect", extra={"variables": ",".join(sorted(node.ignored))})
+        log.warning(
+            "ignoring environment variables that have no effect",
+            extra={"variables": ",".join(sorted(node.ignored)), "help": "they apply only to a JVM, or the original image ignores them too"},
+        )
     metrics = take_metrics_setting(node.properties)
     filesystem = RealFileSystem()
     if options.check or options.check_all_batches:
