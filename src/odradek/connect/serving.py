@@ -200,7 +200,10 @@ async def _supervise(
 ) -> None:
     """Replace the assembly in `stack` whenever its topics diverge. Raises the error that ends the worker."""
     while (divergence := await _divergence_of(assembly)) is not None:
-        log.warning("Connect's internal topics were rewound; reloading connectors and offsets", extra={"reason": str(divergence)})
+        log.warning(
+            "Connect's internal topics were rewound; reloading connectors and offsets",
+            extra={"reason": str(divergence), "help": "repeat the connector changes that were made after the backup"},
+        )
         server.application = None
         await stack.aclose()
         for delay_s in RELOAD_BACKOFF.delays():

@@ -16,6 +16,7 @@ from odradek.security.acl import WILDCARD, Acl, AclFilter, PatternType, Resource
 log = logging.getLogger("odradek.mirror")
 
 _ANY_PATTERN: Final = AclFilter(resource=ResourceKind.TOPIC)
+_SURPLUS_ACL_HELP: Final = "delete the ACL in the target, unless it is wanted there"
 
 
 @final
@@ -49,14 +50,24 @@ class AccessKeeping:
             # A cluster without an authorizer has no ACLs to copy, and cannot store any.
             if error.code != ErrorCode.SECURITY_DISABLED and self._told != str(error):
                 self._told = str(error)
-                log.warning("ACLs are not being replicated", extra={"flow": str(self._flow), "reason": str(error)})
+                log.warning(
+                    "ACLs are not being replicated",
+                    extra={
+                        "flow": str(self._flow),
+                        "reason": str(error),
+                        "help": "grant Describe on the source cluster and Alter on the target, or set sync.topic.acls.enabled=false",
+                    },
+                )
 
     def _report_patterns(self, missing: AbstractSet[Acl]) -> None:
         """These ACLs also cover topics of the target that are not copies, so only its owner can decide on them."""
         patterns = {entry for entry in missing if entry.pattern is PatternType.PREFIXED or entry.name == WILDCARD}
         if new := patterns - self._patterns_reported:
             details = {"flow": str(self._flow), "count": len(new), "acl": min(map(str, new))}
-            log.warning("prefixed and wildcard ACLs are not replicated", extra=details)
+            log.warning(
+                "prefixed and wildcard ACLs are not replicated",
+                extra={**details, "help": "create those that should cover the copies in the target"},
+            )
         self._patterns_reported = patterns
 
     def _report_surplus(self, surplus: AbstractSet[Acl]) -> None:
@@ -64,6 +75,6 @@ class AccessKeeping:
         for entry in sorted(surplus, key=str):
             details = {"flow": str(self._flow), "acl": str(entry)}
             if self._wanted is None and may_be_copied(self._flow, entry):
-                log.warning("a replicated topic has an ACL that its source lacks", extra=details)
+                log.warning("a replicated topic has an ACL that its source lacks", extra={**details, "help": _SURPLUS_ACL_HELP})
             elif self._wanted is not None and entry in self._wanted:
-                log.warning("an ACL was deleted in the source, but remains in the target", extra=details)
+                log.warning("an ACL was deleted in the source, but remains in the target", extra={**details, "help": _SURPLUS_ACL_HELP})

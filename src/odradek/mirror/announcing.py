@@ -72,7 +72,10 @@ class _Topics:
         if not self._is_told:
             self._is_told = True
             extra = {"flow": str(self._flow), "cluster": self._alias, "reason": str(error)}
-            log.warning("cannot write offset syncs, checkpoints or heartbeats", extra=extra)
+            log.warning(
+                "cannot write offset syncs, checkpoints or heartbeats",
+                extra={**extra, "help": "check the mirror's Write ACLs in that cluster; replication continues"},
+            )
 
 
 @final

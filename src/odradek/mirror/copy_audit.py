@@ -70,7 +70,10 @@ class CopyAudit:
                 described[partition] = progress._replace(copy=progress.copy._replace(topic_id=new_copy.topic_id))
         for topic in sorted({partition.topic for partition in deleted}):
             await self._confirm(topic, topics.copy_ids)
-            log.warning("a copy was deleted; copying its topic again from the start", extra={"flow": str(self._flow), "topic": topic})
+            log.warning(
+                "a copy was deleted; copying its topic again from the start",
+                extra={"flow": str(self._flow), "topic": topic, "help": "to stop copying a topic, exclude it"},
+            )
         await stored.reset(deleted)
         await stored.store(described)
         return changed | deleted.keys()
@@ -103,10 +106,22 @@ class CopyAudit:
             self._reported.add(partition)
             details = {"flow": str(self._flow), "topic": copy.topic, "partition": copy.partition, "offset": offset}
             if origin is None:
-                log.warning("a copy has records of another writer", extra=details)
+                log.warning(
+                    "a copy has records of another writer",
+                    extra={
+                        **details,
+                        "help": (
+                            "this is expected if several sources or producers share the topic; "
+                            "otherwise, find the client that wrote this offset"
+                        ),
+                    },
+                )
                 shared[partition] = progress._replace(copy=state._replace(shared_from=offset))
             else:
-                log.warning("the target has records that never reached the source", extra=details)
+                log.warning(
+                    "the target has records that never reached the source",
+                    extra={**details, "help": "they were not replicated before a failover; `odradek mirror status` lists their ranges"},
+                )
         await self._stored.store(shared)
 
     def shared(self, partitions: Collection[TopicPartition]) -> list[TopicPartition]:
@@ -125,7 +140,10 @@ class CopyAudit:
             raise ClientError(f"the copy of {partition} has no leader")
         if ends.high_watermark == 0:
             details = {"flow": str(self._flow), "topic": partition.topic, "partition": partition.partition, "offset": progress.offset}
-            log.warning("a copy is empty, but MirrorMaker 2's progress skips the source's first records", extra=details)
+            log.warning(
+                "a copy is empty, but MirrorMaker 2's progress skips the source's first records",
+                extra={**details, "help": "to copy the records before this offset, delete the copy now"},
+            )
         return CopyState(new_copy.topic_id, ends.high_watermark)
 
     async def _confirm(self, topic: str, copy_ids: Mapping[str, str | None]) -> None:

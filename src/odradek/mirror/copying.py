@@ -240,7 +240,16 @@ class Copying:
         except MalformedBatch as batch:
             if self._block(batch.partition, self._consumer.positions()[batch.partition]):
                 details = {**self._where(batch.partition, batch.offset), "next_offset": batch.next_offset, "reason": batch.reason}
-                log.warning("a source batch is malformed; its partition is blocked", extra=details)
+                log.warning(
+                    "a source batch is malformed; its partition is blocked",
+                    extra={
+                        **details,
+                        "help": (
+                            "to skip the batch, delete the source's records before next_offset with `odradek topic truncate`, "
+                            "once its other consumers have read them"
+                        ),
+                    },
+                )
         return ()
 
     def _progress_at(self, partition: TopicPartition, offset: int) -> Progress:
@@ -438,7 +447,16 @@ class Copying:
             if len(records) == 1:
                 if self._block(partition, records[0].offset):
                     details = {**self._where(partition, records[0].offset), "reason": str(rejection)}
-                    log.warning("the target rejects a record; its partition is blocked", extra=details)
+                    log.warning(
+                        "the target rejects a record; its partition is blocked",
+                        extra={
+                            **details,
+                            "help": (
+                                "fix the cause, such as the target's message.max.bytes or a missing Write ACL; "
+                                "copying then resumes at this offset"
+                            ),
+                        },
+                    )
                 return False
             middle = rejection.accepted_count if 0 < rejection.accepted_count < len(records) else len(records) // 2
             return await self._copy({partition: records[:middle]}) and await self._copy({partition: records[middle:]})

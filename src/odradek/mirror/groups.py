@@ -111,7 +111,16 @@ class Groups:
             old = before.get(copy)
             if old is not None and (old.leader_epoch is not None or old.offset != self._synced.get((group, copy), old.offset)):
                 details = {"flow": str(self._flow), "group": group, "partition": str(copy), "first": old.offset, "last": offset - 1}
-                log.warning("a group that has consumed in the target was moved forward", extra=details)
+                log.warning(
+                    "a group that has consumed in the target was moved forward",
+                    extra={
+                        **details,
+                        "help": (
+                            "this is expected after a failback; "
+                            "if an unrelated group in the target has this name, exclude it, and reset it to the offset in `first`"
+                        ),
+                    },
+                )
             self._synced[group, copy] = offset
 
 

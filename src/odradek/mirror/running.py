@@ -186,7 +186,10 @@ class FlowRun:
         await failovers.catch_up()
         while failovers.fenced_ms is not None:
             if not self.metrics.is_failed_over:
-                log.warning("a flow has failed over; it copies nothing until it is resumed", extra={"flow": str(self.flow)})
+                log.warning(
+                    "a flow has failed over; it copies nothing until it is resumed",
+                    extra={"flow": str(self.flow), "help": "stop the mirror, or run `odradek mirror resume` after the failback"},
+                )
             self.metrics.is_failed_over, self.metrics.lag, self.metrics.blocked = True, {}, ()
             self._positions, self._stepped_ms, self._lag_age = {}, monotonic_ms(), LagAge(monotonic_ms())
             await asyncio.sleep(RESUME_CHECK_S)

@@ -113,7 +113,14 @@ class SchemaGuard:
             if error.code != ErrorCode.TOPIC_AUTHORIZATION_FAILED:
                 raise
             if not self._is_denied:
-                log.warning("schema ids are not being checked", extra={"flow": str(self._flow), "reason": str(error)})
+                log.warning(
+                    "schema ids are not being checked",
+                    extra={
+                        "flow": str(self._flow),
+                        "reason": str(error),
+                        "help": "grant the mirror Read on both registries' topics, or set schema.check.enabled=false",
+                    },
+                )
             self._is_denied = True
         else:
             self._is_denied = False
@@ -122,7 +129,13 @@ class SchemaGuard:
         if topic not in self._topics_reported:
             self._topics_reported.add(topic)
             details = {"flow": str(self._flow), "topic": topic, "schema_id": entry.schema_id, "subject": entry.subject}
-            log.warning("the target's registry does not have the schema of a copied record yet", extra=details)
+            log.warning(
+                "the target's registry does not have the schema of a copied record yet",
+                extra={
+                    **details,
+                    "help": "unless _schemas is mirrored too, import the schema before that registry assigns its id to another one",
+                },
+            )
 
 
 def _conflict(entry: SchemaEntry, other: SchemaEntry) -> str:

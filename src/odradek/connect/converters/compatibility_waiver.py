@@ -31,7 +31,10 @@ def waived_compatibility(registry: RegistryClient, subject: str, rejection: Regi
     can_force = _is_own_registry(registry, path)
     if obstacle := _user_setting(registry, path) or (not can_force and _disable_check(registry, path)):
         raise DataError(f"{obstacle}, and {rejection}") from rejection
-    log.warning("the default compatibility level was waived for a table's new schema", extra={"subject": subject})
+    log.warning(
+        "the default compatibility level was waived for a table's new schema",
+        extra={"subject": subject, "help": "the schema has changed incompatibly; check the consumers that have their own reader schema"},
+    )
     if can_force:
         with forced_registration(subject):
             yield
@@ -65,7 +68,14 @@ class AbandonedWaivers:
 def _restore_level(registry: RegistryClient, subject: str) -> None:
     response = registry.ask("DELETE", registry_path("config", subject))
     if isinstance(response, Refusal):
-        log.warning("a subject keeps the compatibility level NONE", extra={"subject": subject, "reason": str(response)})
+        log.warning(
+            "a subject keeps the compatibility level NONE",
+            extra={
+                "subject": subject,
+                "reason": str(response),
+                "help": "send DELETE /config/SUBJECT to the registry to remove this temporary level",
+            },
+        )
 
 
 def _inherited_config(registry: RegistryClient, path: str) -> Any:

@@ -188,7 +188,10 @@ class _Conversation:
         self._send(Told(is_stopping=True, is_paused=self._signals.is_paused))
         grace_s = self._plan.worker.task_shutdown_graceful_timeout_ms / 1_000 * STOP_SHARE
         await asyncio.sleep(grace_s)
-        log.error("a task did not stop in time, and its process was killed", extra={"task": str(self._plan.id), "grace_s": grace_s})
+        log.error(
+            "a task did not stop in time, and its process was killed",
+            extra={"task": str(self._plan.id), "grace_s": grace_s, "help": "the connector's code is stuck"},
+        )
         self._process.kill()
 
 

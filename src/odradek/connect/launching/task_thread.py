@@ -117,7 +117,14 @@ class TaskThread:
                 await self.ended.wait()
         except TimeoutError:
             self.is_abandoned = True
-            log.error("a task did not stop in time and was abandoned", extra={"task": str(self.id), "grace_s": grace_s})
+            log.error(
+                "a task did not stop in time and was abandoned",
+                extra={
+                    "task": str(self.id),
+                    "grace_s": grace_s,
+                    "help": "the connector's code is stuck, and keeps its thread and memory until the worker restarts",
+                },
+            )
 
     def _tell(self, change: Callable[[Signals], None]) -> None:
         signals, loop = self._signals, self._loop

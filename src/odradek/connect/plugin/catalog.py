@@ -24,6 +24,7 @@ from odradek.connect.plugin.connector import Connector, SinkConnector, SourceCon
 log = logging.getLogger("odradek.connect")
 
 ENTRY_POINTS: Final = "odradek.connectors"
+_BROKEN_PACKAGE_HELP: Final = "repair or uninstall the package that declares this entry point"
 
 
 class BuiltIn(NamedTuple):
@@ -141,12 +142,18 @@ class Catalog:
             try:
                 loaded = entry.load()
             except Exception as error:  # third-party code can raise anything
-                log.warning("a connector cannot be imported", extra={"entry_point": entry.name, "place": entry.value, "reason": str(error)})
+                log.warning(
+                    "a connector cannot be imported",
+                    extra={"entry_point": entry.name, "place": entry.value, "reason": str(error), "help": _BROKEN_PACKAGE_HELP},
+                )
                 continue
             if isinstance(loaded, type) and issubclass(loaded, SinkConnector | SourceConnector):
                 self._connectors.setdefault(entry.name, loaded)
             else:
-                log.warning("an entry point is not a connector", extra={"entry_point": entry.name, "place": entry.value})
+                log.warning(
+                    "an entry point is not a connector",
+                    extra={"entry_point": entry.name, "place": entry.value, "help": _BROKEN_PACKAGE_HELP},
+                )
 
     def _load(self, short: str) -> ConnectorClass | None:
         """Import a built-in connector. Returns None if a library that it needs is missing."""

@@ -43,7 +43,15 @@ class State:
             try:
                 request = self.configs.replay(offset, key, value)
             except UnreadableConfig as error:
-                log.warning("skipped a record in Connect's internal topics", extra={"offset": offset, "key": key, "reason": str(error)})
+                log.warning(
+                    "skipped a record in Connect's internal topics",
+                    extra={
+                        "offset": offset,
+                        "key": key,
+                        "reason": str(error),
+                        "help": "check whether another client writes to the config topic",
+                    },
+                )
                 return
             self.on_config(request)
 

@@ -54,7 +54,14 @@ class DeadLetters:
         async with Admin(settings=self._client.admin()) as admin:
             brokers = len((await admin.describe_cluster()).brokers)
             if self._replicas > brokers:
-                log.warning("the DLQ topic has fewer replicas than configured", extra={"topic": self._topic, "brokers": brokers})
+                log.warning(
+                    "the DLQ topic has fewer replicas than configured",
+                    extra={
+                        "topic": self._topic,
+                        "brokers": brokers,
+                        "help": "the cluster has fewer brokers than errors.deadletterqueue.topic.replication.factor",
+                    },
+                )
             await create_dlq_topic(admin, self._topic, NewTopic(1, min(self._replicas, brokers)))
 
     async def close(self) -> None:

@@ -53,7 +53,14 @@ class OutputPositions:
         self._inherited = []
         valid = await self._valid(self._positions)
         if self._is_enabled and (gone := sorted({one.topic for one in self._positions.keys() - valid.keys()})):
-            log.warning("a source's topics were deleted or replaced", extra={"task": str(self._task), "topics": ", ".join(gone)})
+            log.warning(
+                "a source's topics were deleted or replaced",
+                extra={
+                    "task": str(self._task),
+                    "topics": ", ".join(gone),
+                    "help": "the source continues at its stored offsets; reset them to send the earlier records again",
+                },
+            )
         self._positions = valid
 
     async def advance(self) -> tuple[Fields, Fields]:
@@ -92,7 +99,10 @@ class OutputPositions:
         except (BrokerError, UnsupportedByBroker) as error:
             if error.retriable:
                 raise
-            log.warning("a standalone source cannot detect a restore of its topics", extra={"task": str(self._task), "reason": str(error)})
+            log.warning(
+                "a standalone source cannot detect a restore of its topics",
+                extra={"task": str(self._task), "reason": str(error), "help": "grant the source's producer Read on its topics"},
+            )
             self._is_enabled = False
             return {}
 

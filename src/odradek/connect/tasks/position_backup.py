@@ -53,7 +53,13 @@ class PositionBackup:
                 expired[partition] = OffsetAndMetadata(copy.offset, copy.metadata, copy.leader_epoch)
         if expired:
             details = {"task": str(self._plan.id), "group": self._group, "partitions": len(expired)}
-            log.warning("a sink's group has lost its offsets; resuming from the worker's copy", extra=details)
+            log.warning(
+                "a sink's group has lost its offsets; resuming from the worker's copy",
+                extra={
+                    **details,
+                    "help": "the offsets have expired, or the group was deleted; to read the topics again, reset the connector's offsets",
+                },
+            )
         return expired
 
     async def _topic_ids(self, topics: Collection[str]) -> dict[str, str]:

@@ -304,7 +304,15 @@ class SinkTask:
                 self._differences.report(Difference.REPLACED_TOPIC, partition.topic)
                 log.warning(
                     "Kafka was restored after a sink's last commit, so its target may have records that Kafka has lost",
-                    extra={"task": str(self._plan.id), "partition": str(partition), "first_offset": start.offset},
+                    extra={
+                        "task": str(self._plan.id),
+                        "partition": str(partition),
+                        "first_offset": start.offset,
+                        "help": (
+                            "check the target for the records from first_offset on, or rebuild it; "
+                            "this warning repeats until the sink commits in the partition"
+                        ),
+                    },
                 )
 
     async def _resume_after(self, divergence: LogDiverged) -> None:
@@ -312,7 +320,11 @@ class SinkTask:
         partition, offset = divergence.partition, divergence.resume.offset
         log.warning(
             "a sink's topic was rewound, so its target may have records that Kafka has lost",
-            extra={"task": str(self._plan.id), "reason": str(divergence)},
+            extra={
+                "task": str(self._plan.id),
+                "reason": str(divergence),
+                "help": "check the target for the lost offsets, or rebuild it; the sink continues",
+            },
         )
         self._differences.report(Difference.REPLACED_TOPIC, partition.topic)
         if partition in self._written and not divergence.is_replaced:
@@ -600,7 +612,14 @@ class SinkTask:
                 await self._flush()
                 await self._commit_safe(written)
             except Exception as error:  # any connector error; the next owner of the partitions writes the records again
-                log.warning("a sink did not flush its records in time", extra={"task": str(self._plan.id), "reason": str(error)})
+                log.warning(
+                    "a sink did not flush its records in time",
+                    extra={
+                        "task": str(self._plan.id),
+                        "reason": str(error),
+                        "help": "the records since the last committed offsets will be delivered again",
+                    },
+                )
         for one in partitions:
             self._committed.pop(one, None)
             self._rewound.pop(one, None)

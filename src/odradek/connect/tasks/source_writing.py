@@ -314,7 +314,10 @@ class RepeatingWriting:
         except TimeoutError:
             log.warning(
                 "timed out waiting for records to be written; storing offsets up to the last written record",
-                extra={"task": str(self._plan.id)},
+                extra={
+                    "task": str(self._plan.id),
+                    "help": "the cluster is slow; offset.flush.timeout.ms sets how long a task waits for it",
+                },
             )
         await self._check_failed()
         moved = self._acknowledged.moved()
@@ -327,7 +330,14 @@ class RepeatingWriting:
             self._check_history()
             await self._host.store_offsets([*offsets, *output])
         except (StoreFailed, ClientError) as error:
-            log.warning("offsets of a source could not be stored yet", extra={"task": str(self._plan.id), "reason": str(error)})
+            log.warning(
+                "offsets of a source could not be stored yet",
+                extra={
+                    "task": str(self._plan.id),
+                    "reason": str(error),
+                    "help": "if the worker stops now, the records since the last committed offsets are delivered again",
+                },
+            )
             return []
         self._acknowledged.stored(moved)
         return offsets

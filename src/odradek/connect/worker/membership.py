@@ -150,7 +150,16 @@ class GroupMember:
     def _lose(self) -> None:
         """Drop the assignment, because other workers may now run this worker's tasks."""
         if self.place.work:
-            log.error("this worker was evicted from its group and is stopping its tasks", extra={"own_address": self.url})
+            log.error(
+                "this worker was evicted from its group and is stopping its tasks",
+                extra={
+                    "own_address": self.url,
+                    "help": (
+                        "the worker or the cluster was unavailable for longer than session.timeout.ms; "
+                        "other workers take over, and this worker rejoins"
+                    ),
+                },
+            )
         self.place = Place()
         self.on_change()
 
@@ -192,7 +201,11 @@ class GroupMember:
         )
         if not is_leading and assignment.leader_url == self.url:
             log.error(
-                "another worker advertises the same URL, so requests cannot be forwarded between them", extra={"own_address": self.url}
+                "another worker advertises the same URL, so requests cannot be forwarded between them",
+                extra={
+                    "own_address": self.url,
+                    "help": "start workers on different machines with --host, or set rest.advertised.host.name",
+                },
             )
         log.info(
             "the workers completed a rebalance",

@@ -272,7 +272,10 @@ class Worker:
         self._changed.set()
         if rights.denial() is not None:
             self._denied[task] = rights
-            log.warning("a task is stopped because its owner lacks a permission", extra={"task": str(task), "reason": str(error)})
+            log.warning(
+                "a task is stopped because its owner lacks a permission",
+                extra={"task": str(task), "reason": str(error), "help": "grant that permission, or give the connector another owner"},
+            )
             return
         with suppress(SettingError):
             pause_ms = self._restarts.on_failed(task, error, settings_from(ConnectorSettings, config), _now_ms())

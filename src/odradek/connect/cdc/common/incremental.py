@@ -218,7 +218,14 @@ class IncrementalSnapshot:
             log.info("an incremental snapshot is waiting for the database", extra={"table": str(request), "reason": str(error)})
             window, self._retry_s = None, time.monotonic() + BUSY_RETRY_S
         except UnreadableTable as error:
-            log.warning("an incremental snapshot skipped a table", extra={"table": str(request), "reason": str(error)})
+            log.warning(
+                "an incremental snapshot skipped a table",
+                extra={
+                    "table": str(request),
+                    "reason": str(error),
+                    "help": "fix the cause, and send the signal again; streaming continues",
+                },
+            )
         if self._deletes_watermark:
             self._source.delete_signal(f"{self._window_id}-open")
         else:
@@ -284,7 +291,10 @@ class IncrementalSnapshot:
                 case kind if kind not in (WINDOW_OPEN, WINDOW_CLOSE):
                     raise InvalidSignal(f"the type {kind} is not supported")
         except InvalidSignal as error:
-            log.warning("a signal was skipped", extra={"signal": signal.id, "reason": str(error)})
+            log.warning(
+                "a signal was skipped",
+                extra={"signal": signal.id, "reason": str(error), "help": "send a corrected signal; streaming continues"},
+            )
         if (effect := signal_effect(before, self._progress)) is not None:
             notify(self._settings, INCREMENTAL, effect)
         if self._progress.is_paused or self._progress.current != before.current:

@@ -55,7 +55,10 @@ class SignalTopic:
         try:
             records = await self._consumer.get_many(timeout_s=0)
         except LogDiverged as divergence:
-            log.warning("the signal topic was rewound", extra={"reason": str(divergence)})
+            log.warning(
+                "the signal topic was rewound",
+                extra={"reason": str(divergence), "help": "resend any lost signal that has not taken effect"},
+            )
             self._history.seek(self._partition, divergence.resume)
             self._rewinds += 1
             return [(self._position(divergence.resume.offset), None)]
@@ -70,7 +73,14 @@ class SignalTopic:
                 try:
                     fields = Signal("", "", record.value).fields()
                 except InvalidSignal as error:
-                    log.warning("a signal was skipped", extra={"signal": f"offset {record.offset}", "reason": str(error)})
+                    log.warning(
+                        "a signal was skipped",
+                        extra={
+                            "signal": f"offset {record.offset}",
+                            "reason": str(error),
+                            "help": "send a corrected signal; streaming continues",
+                        },
+                    )
                     continue
                 signal = Signal(str(fields.get("id", "")), str(fields.get("type")), fields.get("data"))
                 found.append((self._position(record.offset + 1), signal))

@@ -226,7 +226,13 @@ class Binlog:
         sql = event.query.strip()
         if sql.startswith(ROLLBACKS):
             count_loss(Loss.CHANGE)
-            log.warning("the binlog has a rollback of changes that may have been published", extra={"binlog_file": self.position.file})
+            log.warning(
+                "the binlog has a rollback of changes that may have been published",
+                extra={
+                    "binlog_file": self.position.file,
+                    "help": "reset the offsets if the rolled-back XA transaction or savepoint changed captured tables",
+                },
+            )
         if sql in ("COMMIT", "ROLLBACK"):
             self._end_transaction()
             return None

@@ -225,7 +225,10 @@ class Server:
     def _await_writers(self, connection: Any, tables: Sequence[Table]) -> None:
         """FLUSH TABLES WITH READ LOCK would block a table until its longest query ends, even after a lock timeout."""
         if self._settings.snapshot_locking_mode.lower() == "none":
-            log.warning("a snapshot without locks or GTIDs can miss a transaction")
+            log.warning(
+                "a snapshot without locks or GTIDs can miss a transaction",
+                extra={"help": "enable GTIDs, or remove snapshot.locking.mode=none"},
+            )
             return
         _query(connection, _LOCKING_SESSION)
         for table in tables:

@@ -30,9 +30,18 @@ def check_server(server: Server, captured: Collection[Table]) -> None:
         )
     check_binlog(server, captured)
     if omits_replicated_changes(server, variables):
-        log.warning("the server is a replica that does not log replicated changes")
+        log.warning(
+            "the server is a replica that does not log replicated changes",
+            extra={"help": "set log_replica_updates=ON (MariaDB: log_slave_updates), or capture the primary"},
+        )
     if tables := _among(server, _CASCADING_TABLES, captured):
-        log.warning("the binlog omits the changes that foreign keys cascade", extra={"tables": tables})
+        log.warning(
+            "the binlog omits the changes that foreign keys cascade",
+            extra={
+                "tables": tables,
+                "help": "change the rows of these tables with their own statements, or give the target the same foreign keys",
+            },
+        )
 
 
 def needed_settings(server: Server, variables: Mapping[str, str], captured: Collection[Table]) -> list[str]:

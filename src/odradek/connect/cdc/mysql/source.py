@@ -163,7 +163,13 @@ class MySqlChanges(CdcSource[MySqlSettings]):
         captured = self._captured_tables()
         check_server(self._server, captured)
         if self.settings.signal_table and not any(map(self._selection.is_signal_table, captured)):
-            log.warning("the signal table does not exist", extra={"table": self.settings.signal_data_collection})
+            log.warning(
+                "the signal table does not exist",
+                extra={
+                    "table": self.settings.signal_data_collection,
+                    "help": "create the table that signal.data.collection names; the name is case-sensitive",
+                },
+            )
         if self._selection.guard.is_enabled and not self._offset:
             # The guard's first survey comes next, and the stream must have all DDL after it.
             self._start_position = self._current_position()
@@ -574,7 +580,10 @@ class MySqlChanges(CdcSource[MySqlSettings]):
         for name in names & self._captured_names:
             self._needs_repair(Table(0, *name), "it was changed in statement format")
         if mode == "warn":
-            log.warning("a change in statement format was skipped", extra={"tables": tables})
+            log.warning(
+                "a change in statement format was skipped",
+                extra={"tables": tables, "help": "the change is missing from the topic; use binlog_format=ROW in every session"},
+            )
 
     def _warn_of_statement_format(self, binlog: Binlog) -> None:
         """The binlog does not show what a trigger, view or function changes, and the user is rarely allowed to read their definitions."""
@@ -582,7 +591,13 @@ class MySqlChanges(CdcSource[MySqlSettings]):
             self._statement_warning_due_s = time.monotonic() + STATEMENT_WARNING_INTERVAL_S
             log.warning(
                 "a session writes in statement format, so changes through triggers, views and functions are not captured",
-                extra={"position": f"{binlog.position.file}:{binlog.position.pos}"},
+                extra={
+                    "position": f"{binlog.position.file}:{binlog.position.pos}",
+                    "help": (
+                        "this is harmless for pt-table-checksum; "
+                        "if the session changes a captured table indirectly, use binlog_format=ROW and take a new snapshot"
+                    ),
+                },
             )
 
 

@@ -76,7 +76,12 @@ class CurrentRows:
                 raise
             self._unreadable.add(table.table.id)
             log.warning(
-                "cannot read the rows that complete a table's changes", extra={"table": str(table.table), "reason": reason_of(error)}
+                "cannot read the rows that complete a table's changes",
+                extra={
+                    "table": str(table.table),
+                    "reason": reason_of(error),
+                    "help": "unavailable.value.mode=reselect and DEFERRABLE keys need SELECT on the table",
+                },
             )
             return []
         if self._tables.names_secret(connection, self._captured[table.table.id], table.field_names):

@@ -66,7 +66,13 @@ class Partitions:
         ]
         self._known = dict(current)
         if attached:
-            log.warning("partitions were attached without their earlier rows", extra={"tables": ", ".join(map(str, attached))})
+            log.warning(
+                "partitions were attached without their earlier rows",
+                extra={
+                    "tables": ", ".join(map(str, attached)),
+                    "help": "unless they were empty then, take an incremental snapshot of these tables",
+                },
+            )
         if removed:
             log.warning("partitions were removed, but their rows remain downstream", extra={"tables": ", ".join(map(str, removed))})
 

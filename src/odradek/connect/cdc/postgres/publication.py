@@ -143,7 +143,14 @@ class Publication:
         if is_resuming:
             self._report_late(completed)
         if omitted := self._captured_operations(set(_OPERATIONS) - set(current.operations)):
-            log.warning("the publication omits some kinds of changes", extra={"publication": self._name, "operations": omitted})
+            log.warning(
+                "the publication omits some kinds of changes",
+                extra={
+                    "publication": self._name,
+                    "operations": omitted,
+                    "help": "add these operations to its publish option, or list them in skipped.operations",
+                },
+            )
 
     def add_new(self, tables: Sequence[CapturedTable]) -> bool:
         """Add tables that were created since `prepare`. Returns whether there were any."""
@@ -200,7 +207,16 @@ class Publication:
         if new := [captured.table for captured in missing if captured.table not in self._reported]:
             self._reported.update(new)
             fields = {"publication": self._name, "tables": _names(new), "reason": reason}
-            log.warning("captured tables are not in the publication", extra=fields)
+            log.warning(
+                "captured tables are not in the publication",
+                extra={
+                    **fields,
+                    "help": (
+                        "give them a replica identity and add them with ALTER PUBLICATION, or exclude them; "
+                        "an unlogged table cannot be published"
+                    ),
+                },
+            )
         remedy = reason or "Give them a replica identity and add them to it, or exclude them. An unlogged table cannot be published"
         return [f"the publication {self._name} sends no changes of {_listed(captured.table for captured in missing)}. {remedy}"]
 
@@ -209,7 +225,10 @@ class Publication:
         insert_only = {table.id: table for captured in tables for table in captured.insert_only}
         changed = {table_id for (table_id,) in self._run(_WERE_CHANGED, f"{{{','.join(map(str, insert_only))}}}")}
         if new := [table for table in insert_only.values() if table.id in changed - self.incomplete]:
-            log.warning("updates and deletes of tables without a replica identity are not captured", extra={"tables": _names(new)})
+            log.warning(
+                "updates and deletes of tables without a replica identity are not captured",
+                extra={"tables": _names(new), "help": "give these tables a primary key that is not deferrable, or REPLICA IDENTITY FULL"},
+            )
         self.incomplete = changed
         names = [(table.schema, table.name) for table in insert_only.values() if table.id in changed]
         if not names:
@@ -224,7 +243,13 @@ class Publication:
         new = [table for table in tables if table not in self._joined_late]
         if new and not self._settings.topic_repair:
             self._joined_late += new
-            log.warning("updates and deletes of tables were not published for a while", extra={"tables": _names(new)})
+            log.warning(
+                "updates and deletes of tables were not published for a while",
+                extra={
+                    "tables": _names(new),
+                    "help": "they got their replica identity late; run `odradek connect compare NAME --repair`, or set topic.repair=true",
+                },
+            )
 
     def check_change(self, old: Definition, new: Definition, tables: Sequence[CapturedTable]) -> None:
         """Raises Gap if the publication has stopped sending changes that the connector captures, even for a while."""
@@ -248,7 +273,16 @@ class Publication:
             )
         if old.version and old.version != new.version and old.operations == new.operations:
             # A new owner looks the same as operations that were turned off and on again, so this cannot be a gap.
-            log.warning("the publication was altered, and may have omitted changes for a while", extra={"publication": self._name})
+            log.warning(
+                "the publication was altered, and may have omitted changes for a while",
+                extra={
+                    "publication": self._name,
+                    "help": (
+                        "if its publish option was changed and changed back, reset the offsets to take a new snapshot; "
+                        "a new owner is harmless"
+                    ),
+                },
+            )
         added = [table for table, before, after in pairs if after and not before]
         added += [
             table
@@ -256,7 +290,10 @@ class Publication:
             if new.has_inserts(lineage) and not old.has_inserts(lineage) and not old.memberships(lineage, schema_ids)
         ]
         if added and not self._settings.topic_repair:
-            log.warning("tables joined the publication without their earlier rows", extra={"tables": _names(added)})
+            log.warning(
+                "tables joined the publication without their earlier rows",
+                extra={"tables": _names(added), "help": "unless they were empty then, take an incremental snapshot of these tables"},
+            )
         newest = max(map(int, old.members.values()), default=0)
         late = {table_id for (table_id,) in self._run(_JOINED_LATE, new.id, newest)}
         self._report_late(lineage[0] for _, lineage in leaves if lineage[0].id in late and old.has_inserts(lineage))

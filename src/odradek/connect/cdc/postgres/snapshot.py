@@ -68,7 +68,14 @@ def snapshot_batches(
             published = (name for name in layout.columns if tables.selection.has_column(layout.lineage, name))
             generated = ", ".join(name for name in published if not table.streams(layout.catalog[name]))
             if generated and not settings.table_catalog:
-                log.warning("generated columns are only in the snapshot", extra={"table": str(table.table), "columns": generated})
+                log.warning(
+                    "generated columns are only in the snapshot",
+                    extra={
+                        "table": str(table.table),
+                        "columns": generated,
+                        "help": "omit them with column.exclude.list, or set publish_generated_columns on the publication in PostgreSQL 18",
+                    },
+                )
             builder = tables.records(connection, layout)
             if builder.has_row_keys:
                 continue

@@ -210,9 +210,24 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         self._tables.selection.prefers_root |= self._publication.is_via_root()
         captured = self._tables.captured(replication.connection)
         if settings.signal_table and not any(self._tables.selection.is_signal_table(one.table) for one in captured):
-            log.warning("the signal table does not exist", extra={"table": settings.signal_data_collection})
+            log.warning(
+                "the signal table does not exist",
+                extra={
+                    "table": settings.signal_data_collection,
+                    "help": "create the table that signal.data.collection names; the name is case-sensitive",
+                },
+            )
         if settings.unavailable_value_placeholder != UNAVAILABLE_VALUE:
-            log.warning("sinks store a custom placeholder as data unless they have it too", extra={"connector": self.context.connector})
+            log.warning(
+                "sinks store a custom placeholder as data unless they have it too",
+                extra={
+                    "connector": self.context.connector,
+                    "help": (
+                        "set the same unavailable.value.placeholder on JDBC sinks, and "
+                        "odradek.iceberg.unavailable.value.placeholder on topics with a keyed Iceberg table"
+                    ),
+                },
+            )
         if self.is_dry_run:
             return
         replication.check_server()
@@ -228,7 +243,16 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         if not self._emitted:
             has_slot = replication.has_slot()
             if has_slot:
-                log.warning("the replication slot exists, but the connector has no offset", extra={"slot": settings.slot_name})
+                log.warning(
+                    "the replication slot exists, but the connector has no offset",
+                    extra={
+                        "slot": settings.slot_name,
+                        "help": (
+                            "this is expected if you created the slot or reset the offsets; "
+                            "if Kafka has lost them, deleted rows may remain downstream"
+                        ),
+                    },
+                )
             self._start_at_slot(is_new=not has_slot)
         elif settings.slot_drop_on_stop and not self._can_recover and not replication.has_slot():
             log.warning("the replication slot was lost and is recreated", extra={"slot": settings.slot_name, "new_snapshot": False})
@@ -252,7 +276,13 @@ class PostgresChanges(CdcSource[ChangesSettings]):
             self._marks.pop(name, None)
             if state and name not in self._omitted_fields:
                 self._omitted_fields.add(name)
-                log.warning("too many tables to detect their changes while the task is stopped", extra={"field": name})
+                log.warning(
+                    "too many tables to detect their changes while the task is stopped",
+                    extra={
+                        "field": name,
+                        "help": "such changes are reported only while the task runs; divide the tables among several connectors",
+                    },
+                )
 
     def _server_history(self) -> ServerHistory:
         with closing(self._stream_class(self.settings, self._replication.lock)) as stream:

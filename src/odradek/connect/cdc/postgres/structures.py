@@ -77,7 +77,13 @@ class Structures:
             # Usually, DDL has locked or dropped an object meanwhile.
             self._failure_count += 1
             if self._failure_count == QUICK_RETRIES_MAX:
-                log.warning("a source cannot read its indexes and views; retrying", extra={"reason": reason_of(error)})
+                log.warning(
+                    "a source cannot read its indexes and views; retrying",
+                    extra={
+                        "reason": reason_of(error),
+                        "help": "let the source's role read pg_catalog; the tables stay readable, but their catalog entries are outdated",
+                    },
+                )
             return
         self._failure_count = 0
         if not self._awaited:

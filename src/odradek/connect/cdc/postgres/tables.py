@@ -347,7 +347,17 @@ class Tables:
             )
         ]
         if hidden:
-            log.warning("columns of a former partition were hidden", extra={"table": str(table), "columns": ", ".join(hidden)})
+            log.warning(
+                "columns of a former partition were hidden",
+                extra={
+                    "table": str(table),
+                    "columns": ", ".join(hidden),
+                    "help": (
+                        "the table was dropped or detached before its changes were read, so the exclusions and masks of "
+                        "its possible parents apply"
+                    ),
+                },
+            )
         return parents
 
     def records(self, connection: Connection, layout: TableLayout) -> TableRecords:

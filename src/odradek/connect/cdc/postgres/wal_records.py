@@ -313,7 +313,13 @@ class WalRecords:
                 before = None  # its null key would look like a key change
             else:
                 count_loss(Loss.DELETE)
-                log.warning("a delete has no record key", extra={"table": str(table.table)})
+                log.warning(
+                    "a delete has no record key",
+                    extra={
+                        "table": str(table.table),
+                        "help": "consumers cannot apply it; set REPLICA IDENTITY FULL, so that deletes have all key columns",
+                    },
+                )
                 self._capture.needs_repair(table.table, "a delete had no record key")
                 table = table.without_key_defaults
         for row in (after, None if is_partial else before):

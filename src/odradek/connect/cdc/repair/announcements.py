@@ -62,7 +62,10 @@ class Announcements:
             await self._announce(changed)
         except (ClientError, RetriableError) as error:
             if not self._retry_s:
-                log.warning("a source cannot describe its tables to their readers", extra={"reason": str(error)})
+                log.warning(
+                    "a source cannot describe its tables to their readers",
+                    extra={"reason": str(error), "help": "check the schema registry and the database; the source retries"},
+                )
             self._retry_s = now_s + RETRY_S
             return
         self._retry_s = 0.0

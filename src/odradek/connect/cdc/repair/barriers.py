@@ -70,7 +70,14 @@ class Barriers:
             except ClientError as error:
                 if str(error) != reported:
                     reported = str(error)
-                    log.warning("a source cannot receive read-your-writes requests", extra={"topic": self._topic, "reason": reported})
+                    log.warning(
+                        "a source cannot receive read-your-writes requests",
+                        extra={
+                            "topic": self._topic,
+                            "reason": reported,
+                            "help": "reads with ksql.query.read.your.writes fail until the source can read this topic; it keeps retrying",
+                        },
+                    )
             await asyncio.sleep(RETRY_S)
 
     async def _read_requests(self, topic: TopicInfo) -> None:

@@ -52,7 +52,10 @@ class CollationRecords:
         except Exception as error:
             self._retry_at_s = time.monotonic() + RETRY_S
             fields = {"collations": ", ".join(unchecked), "reason": self._redacted(str(error))}
-            log.warning("a source cannot examine its collations; retrying", extra=fields)
+            log.warning(
+                "a source cannot examine its collations; retrying",
+                extra={**fields, "help": "until this succeeds, SQL cannot sort in a new collation"},
+            )
             return []
         self._checked |= dict.fromkeys(unchecked, connection)
         return examined

@@ -231,7 +231,14 @@ class Progress:
         except (ClientError, TimeoutError) as error:
             if not self._has_warned:
                 reason = str(error) or f"Kafka has not responded within {_WRITE_TIMEOUT_S:g} s"
-                log.warning("a source cannot report its progress", extra={"task": str(self._plan.id), "reason": reason})
+                log.warning(
+                    "a source cannot report its progress",
+                    extra={
+                        "task": str(self._plan.id),
+                        "reason": reason,
+                        "help": "the worker must be able to write to the source's catalog topic; until then, its tables count as stale",
+                    },
+                )
             self._has_warned = True
         else:
             self._written, self._has_warned = progress, False

@@ -32,7 +32,10 @@ class UnsettledTopics:
             if not (await (await topics.admin()).describe_topics([topic])).topics[topic].partitions:
                 await topics.create(topic, is_compacted=False)
         except OdradekError as error:
-            log.warning("a source cannot warn the readers of its topics", extra={"topic": topic, "reason": str(error)})
+            log.warning(
+                "a source cannot warn the readers of its topics",
+                extra={"topic": topic, "reason": str(error), "help": "check that the worker may describe and create the topic"},
+            )
 
     @property
     def is_due(self) -> bool:

@@ -217,7 +217,13 @@ class ElasticsearchSink(SinkConnector[ElasticsearchSettings]):
         if skipped:
             count_loss(Loss.CONFLICT, len(skipped))
             fields = {"topic": skipped[0].original_topic, "offset": skipped[0].offset, "records": len(skipped)}
-            log.warning("documents were skipped because the index has their version or a later one", extra=fields)
+            log.warning(
+                "documents were skipped because the index has their version or a later one",
+                extra={
+                    **fields,
+                    "help": "this is harmless after a redelivery; if the topic was restored, delete the index and reset the offsets",
+                },
+            )
 
     async def _on_rejected(self, record: ConnectRecord, rejected: Rejected) -> None:
         error = UnfitDocument(f"{rejected.kind}: {rejected.reason}")

@@ -236,7 +236,10 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
                 if self.settings.validate_non_null and time.monotonic() >= target.null_check_due_s:
                     target.null_check_due_s = time.monotonic() + NULL_CHECK_S
                     if target.new_rows.has_unreachable_rows(connection):
-                        log.warning("rows with a null incrementing or timestamp column are not read", extra={"topic": target.topic})
+                        log.warning(
+                            "rows with a null incrementing or timestamp column are not read",
+                            extra={"topic": target.topic, "help": "fill the column, or list a second one in timestamp.column.name"},
+                        )
             except (sqlalchemy.exc.SQLAlchemyError, ConnectError) as error:
                 connection.rollback()
                 if is_passing(error) or not self._refresh(connection, target):

@@ -50,7 +50,14 @@ class TombstoneSources:
 
 def warn_of_unknown_table(tombstone: ConnectRecord) -> None:
     count_loss(Loss.DELETE)
-    log.warning("a delete was skipped because its table is unknown", extra={"topic": tombstone.original_topic, "offset": tombstone.offset})
+    log.warning(
+        "a delete was skipped because its table is unknown",
+        extra={
+            "topic": tombstone.original_topic,
+            "offset": tombstone.offset,
+            "help": "if the table exists, use ${topic} in collection.name.format, because a tombstone has no source field",
+        },
+    )
 
 
 def _origin(record: ConnectRecord) -> str:

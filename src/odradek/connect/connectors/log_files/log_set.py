@@ -61,7 +61,15 @@ class LogSet:
         self._followers[name] = self._new_follower(os.path.realpath(name), offset, on_loss=partial(self._on_loss, name))
 
     def _on_loss(self, name: str, reason: str) -> None:
-        log.warning("lines of a file may be lost", extra={"connector": self._context.connector, "file": name, "reason": reason})
+        log.warning(
+            "lines of a file may be lost",
+            extra={
+                "connector": self._context.connector,
+                "file": name,
+                "reason": reason,
+                "help": "keep more rotated files, and check the method of rotation (docs/logs.md)",
+            },
+        )
         self._losses.append(f"lines of {name} may be lost: {reason}")
 
     async def _scan(self) -> None:

@@ -155,7 +155,12 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
             if (checked := stored.get(key + _CHECKED, start)) < start:
                 log.warning(
                     "the results of a Redis transaction were lost; any record that Redis rejected in it is missing from the DLQ",
-                    extra={"key": key, "first_offset": checked, "last_offset": start - 1},
+                    extra={
+                        "key": key,
+                        "first_offset": checked,
+                        "last_offset": start - 1,
+                        "help": "check that Redis has the records from first_offset to last_offset",
+                    },
                 )
             commands += [("SET", key, max(start, end)), ("SET", key + _CHECKED, max(start, group[0].offset or 0))]
             if end >= start:

@@ -51,7 +51,13 @@ class Archive:
             for number in range(1, NAMES_MAX + 1):
                 if self._write_as(stem if number == 1 else f"{stem}~{number}", parts):
                     if number > 1:
-                        log.warning("an object with other records has the same name", extra={"written_as": f"{stem}~{number}"})
+                        log.warning(
+                            "an object with other records has the same name",
+                            extra={
+                                "written_as": f"{stem}~{number}",
+                                "help": "give a recreated topic its own topics.dir, or s3-source will interleave both topics",
+                            },
+                        )
                     return
         except (BaseError, OSError, NotImplementedError) as error:
             raise store_failure(f"{stem}{parts[-1].suffix} was not written", error) from error

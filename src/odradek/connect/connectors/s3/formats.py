@@ -37,7 +37,10 @@ def _separated(records: Sequence[ConnectRecord], separator: bytes) -> bytes:
     ambiguous = [one for one in records if separator in one.value] if separator or len(records) > 1 else []
     if ambiguous:
         fields = {"topic": ambiguous[0].original_topic, "offset": ambiguous[0].offset, "records": len(ambiguous)}
-        log.warning("archived values cannot be told apart by their separator", extra=fields)
+        log.warning(
+            "archived values cannot be told apart by their separator",
+            extra={**fields, "help": "a reader would split or merge them; choose another separator"},
+        )
     return _lines(records, separator)
 
 
