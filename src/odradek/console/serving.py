@@ -48,7 +48,10 @@ async def serving_console(settings: ConsoleSettings, audit: Audit | None = None)
             if not settings.clusters[0].requires_sign_in:
                 await sessions.shared_access(settings.clusters[0], is_always_sampled=True)
             if settings.tls is None and not is_loopback(settings.address.host) and any(one.requires_sign_in for one in settings.clusters):
-                log.warning("the console has no TLS, so passwords cross the network in clear text unless a proxy encrypts them")
+                log.warning(
+                    "the console has no TLS, so passwords cross the network in clear text unless a proxy encrypts them",
+                    extra={"help": "pass --tls-certificate, or use a TLS proxy"},
+                )
             yield served
         finally:
             # This ends the open streams, which the server would otherwise wait for.

@@ -194,7 +194,14 @@ class Leadership:
         self._was_leading = is_leading
         if assignment.leader is None:
             why = "two registries have the same address" if assignment.error == DUPLICATE_URLS else "no registry is eligible"
-            log.error("no registry can write", extra={"reason": why, "own_address": identity.url})
+            log.error(
+                "no registry can write",
+                extra={
+                    "reason": why,
+                    "own_address": identity.url,
+                    "help": "give each instance a unique --advertised-host or port; at least one must be eligible to lead",
+                },
+            )
             return
         if assignment.leader.topic not in (None, identity.topic):
             log.error(

@@ -164,7 +164,14 @@ class Registry:
             if messages:
                 raise incompatible(self.rules.incompatible_code, subject, messages)
             if paths := unchecked_paths(earlier, content, config):
-                log.warning("a JSON Schema changes keywords whose compatibility is not checked", extra={"subject": subject, "paths": paths})
+                log.warning(
+                    "a JSON Schema changes keywords whose compatibility is not checked",
+                    extra={
+                        "subject": subject,
+                        "paths": paths,
+                        "help": "the version is accepted; check that the keywords at these paths accept your existing records",
+                    },
+                )
         version = new_version(self.state, subject, content, request, is_import=is_import)
         await self._topic.write(list(records_of(self.state, version)))
         kept = self.state.version(subject, version.version)

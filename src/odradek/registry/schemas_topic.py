@@ -148,7 +148,14 @@ class SchemasTopic:
         topics = await self._load()
         for version in list(lost_versions(self._state, self._replayed)) if keeps_ids else ():
             await self._append(topics, list(records_of(self._replayed, version)))
-            log.warning("a lost schema was kept as a soft-deleted version", extra={"subject": version.subject, "id": version.id})
+            log.warning(
+                "a lost schema was kept as a soft-deleted version",
+                extra={
+                    "subject": version.subject,
+                    "id": version.id,
+                    "help": "it was registered after the backup, and its id still resolves; register it again to make it a current version",
+                },
+            )
         # A change that was decided on the old state must fail on the old topic.
         await decided()
         self._state.replace_with(self._replayed)

@@ -38,7 +38,10 @@ async def serving_rest(
 ) -> AsyncIterator[Served]:
     """Serve for the duration of the block. The cluster does not have to be up. Raises StartRefused."""
     if callers.settings.has_sasl and tls is None and not is_loopback(address.host):
-        log.warning("the REST proxy has no TLS, so passwords cross the network in clear text unless a gateway encrypts them")
+        log.warning(
+            "the REST proxy has no TLS, so passwords cross the network in clear text unless a gateway encrypts them",
+            extra={"help": "pass --tls-certificate"},
+        )
     health = Health(callers)
     await health.check()
     host = HostSettings(

@@ -60,7 +60,10 @@ class _PythonResolver(Resolver):
         self._used.add(id(written.properties))
         if written.kind == "int" and wanted.kind in TIME_KINDS:
             unit = "days" if wanted.kind == "date" else wanted.unit
-            log.warning("the writer's schema has no time unit, so the reader's applies", extra={"type": wanted.kind, "unit": unit})
+            log.warning(
+                "the writer's schema has no time unit, so the reader's applies",
+                extra={"type": wanted.kind, "unit": unit, "help": "if the integer does not count this unit, declare an int and convert it"},
+            )
         match written.encoding, wanted.encoding:
             case "int" | "long", "float" | "double":
                 return lambda value: float(value) if isinstance(value, int) else value

@@ -59,7 +59,10 @@ class RegistrySubjects:
         if not isinstance(response, Refusal):
             return response
         if response.status == 403:
-            log.warning("records are read without the other versions of their schema", extra={"subject": subject, "reason": str(response)})
+            log.warning(
+                "records are read without the other versions of their schema",
+                extra={"subject": subject, "reason": str(response), "help": "permit this client to read the subject"},
+            )
         elif not is_about_schema(response):
             raise refusal_error(f"the versions of {subject} cannot be read", response)
         return None

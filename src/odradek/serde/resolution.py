@@ -223,7 +223,13 @@ def time_conversion(written: Type, wanted: Type) -> Convert | None:
         whole, rest = divmod(count * new, old)
         if rest and not has_warned:
             has_warned = True
-            log.warning("times are truncated to the reader's unit", extra={"unit": "days" if wanted.kind == "date" else wanted.unit})
+            log.warning(
+                "times are truncated to the reader's unit",
+                extra={
+                    "unit": "days" if wanted.kind == "date" else wanted.unit,
+                    "help": "in SQL, declare the column as BIGINT to keep all digits",
+                },
+            )
         return whole
 
     return None if is_possible and old == new else convert

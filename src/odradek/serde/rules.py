@@ -129,4 +129,7 @@ def _action(actions: object, is_writing: bool) -> str:
 
 @lru_cache(maxsize=1_000)
 def _warn_skipped(rule: str, action: str) -> None:
-    log.warning("a rule's custom onSuccess action is not run", extra={"rule": rule, "action": action})
+    log.warning(
+        "a rule's custom onSuccess action is not run",
+        extra={"rule": rule, "action": action, "help": "only NONE, ERROR and DLQ are supported"},
+    )

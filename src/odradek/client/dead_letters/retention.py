@@ -36,7 +36,12 @@ async def create_dlq_topic(admin: AdminClient, name: str, topic: NewTopic) -> No
             raise
         # Some hosted clusters limit the retention.
         await _create(admin, name, topic)
-        log.warning("the cluster rejected unlimited retention for a DLQ, so its records will expire: %s: %s", name, error.message)
+        log.warning(
+            "the cluster rejected unlimited retention for a DLQ, so its records will expire: %s: %s",
+            name,
+            error.message,
+            extra={"help": "raise the topic's retention as far as the cluster allows"},
+        )
 
 
 async def _create(admin: AdminClient, name: str, topic: NewTopic) -> None:

@@ -73,7 +73,11 @@ class HungHandlers:
             self._next_warning_s = now_s + _REPEAT_INTERVAL_S
             if now_s >= self._stop_warning_s:
                 self._stop_warning_s = math.inf
-            log.warning("a handler has not returned, and its key waits for it: %s", self._describe(oldest))
+            log.warning(
+                "a handler has not returned, and its key waits for it: %s",
+                self._describe(oldest),
+                extra={"help": "set timeout_s, or give the handler's own I/O a timeout"},
+            )
 
     def report_unfinished(self) -> None:
         """The run is about to end without waiting for its calls."""
@@ -109,6 +113,7 @@ class HungHandlers:
                     describe(call),
                     self._loop.time() - call.started_s,
                     _format(_thread_frames(self._loop_thread_id)),
+                    extra={"help": "await the blocking call, or use the blocking consumer"},
                 )
 
 

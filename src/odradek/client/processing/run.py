@@ -464,7 +464,12 @@ class ProcessingRun:
         continuing = {call for call in threads if not all(job.partition.is_released for job in call.jobs)}
         tasks = [task for call in calls if call not in continuing and (task := workers.cancel(call)) is not None]
         if threads:
-            log.warning("handlers cannot be cancelled, and the next owner may run their keys too: %d threads; %s", len(threads), reason)
+            log.warning(
+                "handlers cannot be cancelled, and the next owner may run their keys too: %d threads; %s",
+                len(threads),
+                reason,
+                extra={"help": "give the handler's own I/O a timeout"},
+            )
         elif tasks:
             log.warning("handlers were cancelled, and their records will be repeated: %d of them; %s", len(tasks), reason)
         return tasks

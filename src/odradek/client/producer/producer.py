@@ -309,7 +309,10 @@ class Producer(BulkSending[SentKey, SentValue], TransactionalSending, ClosedWhen
         self._is_closing = True
         self._is_plain = False
         if self._identity.is_left_open:
-            log.warning("the producer was closed with an open transaction, which is aborted")
+            log.warning(
+                "the producer was closed with an open transaction, which is aborted",
+                extra={"help": "commit the transaction before close()"},
+            )
         try:
             with suppress(TimeoutError):
                 async with asyncio.timeout(timeout_s):

@@ -73,6 +73,12 @@ class StateReplicas:
         if name not in self._warned:
             self._warned.add(name)
             extra = {"topic": name, "replication_factor": self._watched[name], "reason": str(error)}
-            log.warning("a state topic has too few replicas, and the service cannot add them", extra=extra)
+            log.warning(
+                "a state topic has too few replicas, and the service cannot add them",
+                extra={
+                    **extra,
+                    "help": "grant the service Alter on the cluster, or run `odradek topic alter TOPIC --replication-factor 3`",
+                },
+            )
         if isinstance(error, UnsupportedByBroker) or (isinstance(error, BrokerError) and error.code in _FINAL_ERRORS):
             del self._watched[name]

@@ -172,5 +172,11 @@ class Provider:
             raise Failure("Sign-in failed", str(error), status=502 if error.error in _TEMPORARY else 403) from error
         except (httpx2.HTTPError, OSError, ValueError, LookupError, RuntimeError) as error:
             reason = f"{self._settings.issuer}: {str(error) or 'no response in time'}"
-            log.warning("the OIDC provider failed", extra={"reason": reason})
+            log.warning(
+                "the OIDC provider failed",
+                extra={
+                    "reason": reason,
+                    "help": "check oidc.issuer, its certificate and the network; sessions last while their tokens are valid",
+                },
+            )
             raise Failure("The identity provider failed", reason, status=502) from error

@@ -248,7 +248,10 @@ class ChangelogReader:
         ends = (await self._admin.offsets_at(partitions, LATEST_TIMESTAMP, timeout_s=_LOOKUP_S)).all()
         for partition in (one for one in known if ends[one] < known[one]):
             details = {"partition": str(partition), "end_offset": ends[partition], "expected": known[partition]}
-            log.warning("a changelog has lost records; the task is restored without them", extra=details)
+            log.warning(
+                "a changelog has lost records; the task is restored without them",
+                extra={**details, "help": "an unclean leader election can cause this; reset the application if its state must be exact"},
+            )
         return ends
 
     async def _raise_limits(self, replica: Replica) -> None:

@@ -98,7 +98,14 @@ class DeploymentCheck:
             # The tasks report the notes about the stores that they have committed.
             is_added = not deployed.partitions_with(name) and any(deployed.values.values())
             if (verdict.notes and is_added) or DELETED_CHANGELOG in verdict.notes:
-                log.warning("a store may lack earlier records: %s", "; ".join(verdict.notes), extra={"store": name})
+                log.warning(
+                    "a store may lack earlier records: %s",
+                    "; ".join(verdict.notes),
+                    extra={
+                        "store": name,
+                        "help": "if it needs the records that the application has already read, run `odradek streams rebuild`",
+                    },
+                )
         for name, deployed_name in comparison.topology.deployed_names.items():
             log.info("an unnamed store or topic keeps its deployed name", extra={"generated": name, "deployed": deployed_name})
         return comparison.topology

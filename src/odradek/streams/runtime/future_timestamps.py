@@ -60,7 +60,14 @@ class TimestampLimit:
             return timestamp_ms
         if topic not in self._reported_topics:
             self._reported_topics.add(topic)
-            log.warning("results with future timestamps are written with the present time", extra={"topic": topic, "ahead_ms": ahead_ms})
+            log.warning(
+                "results with future timestamps are written with the present time",
+                extra={
+                    "topic": topic,
+                    "ahead_ms": ahead_ms,
+                    "help": "unless the clock was set back recently, correct the operator that sets the timestamp",
+                },
+            )
         return now_ms
 
 

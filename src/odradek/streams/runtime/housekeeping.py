@@ -34,7 +34,10 @@ async def purge_repartition_topics(clients: Clients, admin: AdminClient, tasks: 
                 (await admin.delete_records(due)).all()
         except ClientError as error:
             if not (was_failing or error.retriable):
-                log.warning("processed records cannot be deleted from repartition topics", extra={"reason": str(error)})
+                log.warning(
+                    "processed records cannot be deleted from repartition topics",
+                    extra={"reason": str(error), "help": "grant Delete on them, or they grow without limit"},
+                )
             was_failing = was_failing or not error.retriable
         else:
             purged |= due
@@ -55,4 +58,6 @@ async def remove_unused_state(clients: Clients, directory: StateDirectory, tasks
                 for task in directory.remove_unused(clients.environment.now_ms() - delay_ms):
                     log.info("deleted the local state of a task that has moved", extra={"task": str(task)})
             except OSError as error:
-                log.warning("unused local state cannot be deleted", extra={"reason": str(error)})
+                log.warning(
+                    "unused local state cannot be deleted", extra={"reason": str(error), "help": "check the permissions of state.dir"}
+                )

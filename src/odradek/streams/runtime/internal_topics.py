@@ -174,7 +174,11 @@ def report_incompatibility(reason: str, settings: StreamsSettings) -> None:
     """Raise IncompatibleTopology or log a warning, as `topology.change.check` selects."""
     if settings[TOPOLOGY_CHANGE] == "fail":
         raise IncompatibleTopology(f"{reason}. To start anyway, set topology.change.check=warn")
-    log.warning("the topology is incompatible with the existing internal topics: %s", reason)
+    log.warning(
+        "the topology is incompatible with the existing internal topics: %s",
+        reason,
+        extra={"help": "topology.change.check=warn lets the application start, but state or records may be lost"},
+    )
 
 
 def _check_counts(topics: Mapping[str, InternalTopic], counts: Mapping[str, int]) -> None:

@@ -139,7 +139,10 @@ class PositionTopic:
     def _disable(self, error: Exception) -> None:
         self.is_usable = False
         details = {"topic": self._reader.partition.topic, "reason": str(error)}
-        log.warning("the input positions cannot be saved, so they expire with the group's offsets", extra=details)
+        log.warning(
+            "the input positions cannot be saved, so they expire with the group's offsets",
+            extra={**details, "help": "grant Create, Read and Write on the topic, and restart the application"},
+        )
 
     def warnings(self) -> list[str]:
         text = f"the input positions expire with the group's offsets; allow Create, Read and Write on {self._reader.partition.topic}"

@@ -52,6 +52,7 @@ from odradek.streams.watermarks.task_progress import TaskProgress
 log = logging.getLogger("odradek.streams")
 
 _REPEATED: Final = "Aggregates can count them twice, and tables can keep stale rows; processing.guarantee=exactly_once_v2 prevents that"
+_RECOMPUTE_HELP: Final = "reset the application to compute the results again"
 
 
 @final
@@ -100,7 +101,10 @@ class TaskSet:
         self.growth_guard = GrowthGuard(factory.topology, self.running, self._partitioner_check.sample)
         if not clients.waits_for_replicas:
             self._warnings.add("acks is not all, so results and state can be lost without notice; remove the setting")
-            log.warning("acks is not all, so a leader change or a restore can lose results and state", extra={"worker": clients.name})
+            log.warning(
+                "acks is not all, so a leader change or a restore can lose results and state",
+                extra={"worker": clients.name, "help": "remove the acks setting, because such a loss is not detected"},
+            )
 
     # Rebalances
 
@@ -277,7 +281,7 @@ class TaskSet:
         self._check_edits(task)
         for change in update_session_gaps(task.core.sub_topology.stores.values(), task.core.context.offset_metadata):
             self._warnings.add(f"existing sessions keep their former gap: {change}. To recompute them, reset the application")
-            log.warning("existing sessions keep their former gap: %s", change, extra={"task": str(task_id)})
+            log.warning("existing sessions keep their former gap: %s", change, extra={"task": str(task_id), "help": _RECOMPUTE_HELP})
         if task.is_ahead_of_commit and not self._clients.settings.is_exactly_once:
             self._warnings.add(f"records were processed again after a failure. {_REPEATED}")
             log.warning("the state of a task includes records that it will process again: %s", _REPEATED, extra={"task": str(task_id)})
@@ -298,10 +302,16 @@ class TaskSet:
         for reason in (*changes, *findings.incompatibilities):
             report_incompatibility(f"{reason}; undo that, or reset the application", settings)
         for edit in findings.function_edits:
-            log.warning("an edit applies only to new records: %s", edit, extra={"task": str(task.id)})
+            log.warning(
+                "an edit applies only to new records: %s",
+                edit,
+                extra={"task": str(task.id), "help": "if the stored results no longer fit, run `odradek streams rebuild`"},
+            )
         for difference in findings.differing_rows:
             self._warnings.add(f"stored rows have other fields than their class: {difference}. To recompute them, reset the application")
-            log.warning("stored rows have other fields than their class: %s", difference, extra={"task": str(task.id)})
+            log.warning(
+                "stored rows have other fields than their class: %s", difference, extra={"task": str(task.id), "help": _RECOMPUTE_HELP}
+            )
 
     def _check_completeness(self, task: RunningTask, partition: TopicPartition) -> None:
         committed = task.committed.get(partition)
@@ -342,7 +352,7 @@ class TaskSet:
 
     def _report_lost_input(self, partition: TopicPartition, reason: str) -> None:
         self._warnings.add(f"results include records that topic {partition.topic} has lost; reset the application to remove them")
-        log.warning("an input has lost records that are already part of the results", extra={"reason": reason})
+        log.warning("an input has lost records that are already part of the results", extra={"reason": reason, "help": _RECOMPUTE_HELP})
 
     def _share_cache(self) -> None:
         cores = [task.core for task in self.running.values() if task.core.stores]

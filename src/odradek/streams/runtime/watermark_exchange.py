@@ -80,7 +80,10 @@ class WatermarkExchange:
             return
         was_mixed, self._is_mixed = self._is_mixed, not await self._membership.all_publish_watermarks()
         if self._is_mixed and not was_mixed:
-            log.warning("a member of the group publishes no watermarks; time follows Java's rule until it leaves")
+            log.warning(
+                "a member of the group publishes no watermarks; time follows Java's rule until it leaves",
+                extra={"help": "it runs Java, an earlier release or stream.time.rule=java; a backlog can be dropped as late meanwhile"},
+            )
         elif was_mixed and not self._is_mixed:
             log.info("all members of the group publish watermarks again")
         group_id = self._clients.settings.application_id

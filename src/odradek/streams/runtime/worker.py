@@ -360,7 +360,7 @@ class Worker:
             async with asyncio.timeout(_SHUTDOWN_REQUEST_S):
                 await self._membership.request_shutdown()
         except Exception as error:
-            log.warning("the other instances could not be told to shut down", extra={"reason": repr(error)})
+            log.warning("the other instances could not be told to shut down", extra={"reason": repr(error), "help": "stop them yourself"})
 
     def _set_state(self, state: State) -> None:
         if state is not self._state:
@@ -799,7 +799,14 @@ class Worker:
             raise error
         self._note_failure(error)
         self.counters.recoveries += 1
-        log.warning("the tasks return to their last commit", extra={"worker": self._clients.name, "reason": str(error)})
+        log.warning(
+            "the tasks return to their last commit",
+            extra={
+                "worker": self._clients.name,
+                "reason": str(error),
+                "help": "the work is repeated; if this recurs because operators are slow, raise transaction.timeout.ms",
+            },
+        )
 
     def _note_failure(self, error: BaseException) -> None:
         now_s = self._clock()

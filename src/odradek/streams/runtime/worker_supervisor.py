@@ -86,7 +86,10 @@ class WorkerSupervisor:
                     raise
                 elif not has_warned:
                     has_warned = True
-                    log.warning("the cluster is not available; the application keeps trying to start", extra={"reason": str(error)})
+                    log.warning(
+                        "the cluster is not available; the application keeps trying to start",
+                        extra={"reason": str(error), "help": "check bootstrap.servers; the application fails after task.timeout.ms"},
+                    )
             await asyncio.sleep(_RESTART_S)
 
     def _new_worker(self, topology: Topology) -> Worker:

@@ -88,7 +88,10 @@ class FileAccess(Access):
         except StartRefused as error:
             if self._unusable_since_s is None:
                 self._unusable_since_s = self._now_s()
-                log.error("the users file is unusable; all requests will be rejected unless it is fixed", extra={"reason": str(error)})
+                log.error(
+                    "the users file is unusable; all requests will be rejected unless it is fixed",
+                    extra={"reason": str(error), "help": "fix the file; no restart is needed"},
+                )
 
     def problems(self) -> list[str]:
         is_closed = self._unusable_since_s is not None and self._now_s() - self._unusable_since_s > UNUSABLE_S_MAX

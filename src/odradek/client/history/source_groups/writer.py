@@ -60,7 +60,10 @@ class _Entries(Generic[T]):
         except (OdradekError, TimeoutError) as error:
             problem = str(error) or f"Kafka has not responded within {offsets.TIMEOUT_S:g} s"
             if not self.problem:
-                log.warning("a source cannot warn the readers of its topics", extra={"task": self._task, "reason": problem})
+                log.warning(
+                    "a source cannot warn the readers of its topics",
+                    extra={"task": self._task, "reason": problem, "help": "check the worker's permissions on groups; the source retries"},
+                )
             self.problem, self._due_s = problem, time.monotonic() + min(RETRY_S, self._interval_s)
         else:
             if is_due:

@@ -169,7 +169,10 @@ class ViewWriter:
                 self.snapshot, self._next_serial, self.hidden_count = loaded, state.next_serial, state.hidden_count
                 return Loaded(state.note, {name: rows.blocks for name, rows in state.others.items()}, state.attachment)
         except DamagedCopy as error:
-            log.warning("the copy of a table is rebuilt", extra={"table": self._layout.source.name, "reason": error.message})
+            log.warning(
+                "the copy of a table is rebuilt",
+                extra={"table": self._layout.source.name, "reason": error.message, "help": "check the disk of state.dir"},
+            )
         self.discard()
         return None
 

@@ -93,7 +93,14 @@ def _timed_save(view: CircuitView, subject: Subject | None) -> float:
 def _report(view: CircuitView, error: Exception) -> None:
     is_expected = isinstance(error, OdradekError | OSError)
     details = {"view": view.name, "reason": str(error)}
-    log.warning("the checkpoint of a view cannot be written", extra=details, exc_info=None if is_expected else error)
+    log.warning(
+        "the checkpoint of a view cannot be written",
+        extra={
+            **details,
+            "help": "free space in state.dir, which must support hard links; the view is correct, but a restart takes longer",
+        },
+        exc_info=None if is_expected else error,
+    )
 
 
 def _subject_of(output: ViewOutput) -> Subject | None:

@@ -234,7 +234,10 @@ class Circuit:
             self.discard(view, reason)
 
     def discard(self, view: CircuitView, reason: str) -> None:
-        log.warning("the rows of a view are damaged; computing them again", extra={"view": view.name, "reason": reason})
+        log.warning(
+            "the rows of a view are damaged; computing them again",
+            extra={"view": view.name, "reason": reason, "help": "check the disk of state.dir"},
+        )
         view.discard()
         self._schedule.define(self.views)
         self.wake()

@@ -197,7 +197,14 @@ class SourceCatalog:
             self.published.apply(record.key, record.value)
         except (ValueError, msgspec.DecodeError) as error:
             self.problem = f"the record at offset {record.offset} of {self._topic} is invalid: {error}"
-            log.warning("a source's catalog has an invalid record", extra={"source": self._name, "reason": self.problem})
+            log.warning(
+                "a source's catalog has an invalid record",
+                extra={
+                    "source": self._name,
+                    "reason": self.problem,
+                    "help": "another client has written to the source's catalog topic; drop the source, and create it again",
+                },
+            )
         if record.key != PROGRESS_KEY:
             self._record_count += 1
             self.changed_offset = record.offset + 1
@@ -208,7 +215,14 @@ class SourceCatalog:
                     self._confirmations[token].set_result(self.published.progress.confirmed_output)
 
     def _on_unreadable(self, error: Exception) -> None:
-        log.warning("a source's catalog cannot be followed; retrying", extra={"source": self._name, "reason": str(error)})
+        log.warning(
+            "a source's catalog cannot be followed; retrying",
+            extra={
+                "source": self._name,
+                "reason": str(error),
+                "help": "check that the cluster is available, and that the server may read the topic",
+            },
+        )
 
     async def _run(self) -> None:
         for delay_s in _RETRIES_S.delays():

@@ -415,7 +415,14 @@ class SourceFollower:
         if self._failure_count == _FAILED_ROUNDS_MAX - 1:
             details = {"source": self._database.name, "reason": str(error)}
             is_expected = isinstance(error, OdradekError | OSError)
-            log.warning("a source's tables cannot be followed; retrying", extra=details, exc_info=not is_expected)
+            log.warning(
+                "a source's tables cannot be followed; retrying",
+                extra={
+                    **details,
+                    "help": "check that the cluster and the registry are available, and that the server may read the source's topics",
+                },
+                exc_info=not is_expected,
+            )
         self._failure = error.with_traceback(None)
         self._failure_count += 1
         self._rounds.reset()

@@ -51,6 +51,7 @@ _RETRY_MS: Final = 60_000
 _CLOSE_POLL_S: Final = 0.05
 # A larger batch is not fetched again with the next ones.
 _REFETCHED_RECORDS_MAX: Final = 200
+_STALLED_COPY_HELP: Final = "check the free space in state.dir, and that the registry is available"
 
 
 @final
@@ -349,7 +350,9 @@ class TableSet:
     def _note_failure(self, table: FollowedTable, error: Exception) -> None:
         name = table.source.name
         if self.tables.get(name) is table:
-            log.warning("the copy of a table cannot advance; retrying", extra={"table": name, "reason": str(error)})
+            log.warning(
+                "the copy of a table cannot advance; retrying", extra={"table": name, "reason": str(error), "help": _STALLED_COPY_HELP}
+            )
         table.failure, table.failed_round, table.needs_inspection = error, self.round_number, True
         table.due_ms = self._now_ms() + _RETRY_MS
 
@@ -397,4 +400,7 @@ def _save(table: FollowedTable, _: TopicAccess) -> None:
         table.stored.discard(error.message, logging.WARNING)
     except SqlError as error:
         # The rows in memory are still right.
-        log.warning("the copy of a table cannot advance; retrying", extra={"table": table.source.name, "reason": str(error)})
+        log.warning(
+            "the copy of a table cannot advance; retrying",
+            extra={"table": table.source.name, "reason": str(error), "help": _STALLED_COPY_HELP},
+        )

@@ -98,6 +98,15 @@ class CircuitUpkeep:
                     await asyncio.to_thread(shutil.rmtree, self._directory(application_id), ignore_errors=True)
                 self._cleaned.add(runner)
         except (OdradekError, TimeoutError) as error:
-            log.warning("the former state of views cannot be removed; retrying", extra={"reason": str(error)})
+            log.warning(
+                "the former state of views cannot be removed; retrying",
+                extra={
+                    "reason": str(error),
+                    "help": (
+                        "check that Kafka is available, and that the server has Delete on the internal topics and groups "
+                        "of the earlier release"
+                    ),
+                },
+            )
         if not self._cleaned.issuperset(due):
             self._retry_s = self._services.loop.time() + _FORMER_RETRY_S

@@ -532,4 +532,13 @@ class PersistentQueries:
                     await cluster.delete_subjects([f"{name}-{part}" for name in topics for part in ("key", "value")], is_permanent=True)
         except (OdradekError, TimeoutError) as error:
             extra = {"application": application_id, "reason": str(error) or "its group still has members"}
-            log.warning("a terminated query was not cleaned up; the next start of a server retries", extra=extra)
+            log.warning(
+                "a terminated query was not cleaned up; the next start of a server retries",
+                extra={
+                    **extra,
+                    "help": (
+                        "check that its group has no members, and that the server may delete the group, the internal "
+                        "topics and their subjects"
+                    ),
+                },
+            )

@@ -145,7 +145,14 @@ class Runner(ABC):
             for operation, topic in missing:
                 owner.audit(operation, "TOPIC", topic, allowed=False)
             self._add_error(denial, "USER")
-            log.warning("a persistent query is suspended", extra={"query": self.deployment.query.id, "reason": denial})
+            log.warning(
+                "a persistent query is suspended",
+                extra={
+                    "query": self.deployment.query.id,
+                    "reason": denial,
+                    "help": "if its owner lacks an ACL, grant it, or drop the query",
+                },
+            )
         self.denial = denial
 
     def _add_error(self, message: str, kind: str) -> None:
@@ -154,7 +161,14 @@ class Runner(ABC):
     def _report_failure(self, error: Exception, message: str) -> None:
         query_id = self.deployment.query.id
         self._add_error(message, "USER" if isinstance(error, RecordError | SqlError) else "SYSTEM")
-        log.error("a persistent query failed and will be restarted", extra={"query": query_id, "reason": message})
+        log.error(
+            "a persistent query failed and will be restarted",
+            extra={
+                "query": query_id,
+                "reason": message,
+                "help": "EXPLAIN with the query's id shows the error; check that its source topics exist, and check its ACLs",
+            },
+        )
         self._services.processing_log.record_crash(query_id, message)
 
     def _stop_faults(self, *, has_failed: bool) -> list[Finding]:

@@ -67,7 +67,10 @@ class ViewReports:
             if not error.retriable:
                 self._denied_until_s = now_s + DENIED_RETRY_S
                 extra = {"group": view_heartbeat_group(self._topic), "reason": str(error)}
-                log.warning("the status of a view cannot be reported to its sinks", extra=extra)
+                log.warning(
+                    "the status of a view cannot be reported to its sinks",
+                    extra={**extra, "help": "grant the server Read on the group; it keeps retrying"},
+                )
             raise
         self._written = heartbeat
 

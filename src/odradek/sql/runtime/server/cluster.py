@@ -127,7 +127,14 @@ class Cluster:
         described = await self.admin.topic_settings([topic], names)
         if (error := described.refused.get(topic)) is not None and topic not in self._warned_topics:
             self._warned_topics.add(topic)
-            log.warning("a topic's retention cannot be read", extra={"topic": topic, "reason": str(error)})
+            log.warning(
+                "a topic's retention cannot be read",
+                extra={
+                    "topic": topic,
+                    "reason": str(error),
+                    "help": "grant DescribeConfigs; until then, its retention is neither checked nor inherited by derived topics",
+                },
+            )
         return {name: one.value for name, one in described.done.get(topic, {}).items()}
 
     async def partitions(self, topics: Iterable[str]) -> list[TopicPartition]:

@@ -166,7 +166,14 @@ class CommandLog:
 
     def _note(self, error: ClientError) -> None:
         self._failure = error
-        log.warning("the command topic cannot be read; retrying", extra={"topic": self.topic, "reason": str(error)})
+        log.warning(
+            "the command topic cannot be read; retrying",
+            extra={
+                "topic": self.topic,
+                "reason": str(error),
+                "help": "check that the cluster is available, and that the server may read the topic",
+            },
+        )
 
     async def _replay(self, reader: StateTopics) -> None:
         """A long history may take any time, but an error that retries cannot fix ends the wait."""

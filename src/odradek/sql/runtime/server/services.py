@@ -185,7 +185,13 @@ class Services:
             outcome = self._replay(self.state, record)
         except Exception as error:
             self.failure = f"the record at offset {stored.offset} of {stored.topic} cannot be applied: {error}"
-            log.error("a command cannot be applied, so this server runs no queries", extra={"reason": self.failure})
+            log.error(
+                "a command cannot be applied, so this server runs no queries",
+                extra={
+                    "reason": self.failure,
+                    "help": "fix the cause, such as a missing user function or a command of a newer version, and restart the server",
+                },
+            )
             self._on_change()
             return
         self._apply(stored, record, outcome)

@@ -86,7 +86,14 @@ async def refresh_descriptions(services: Services) -> None:
                 for topic in (view.topic, *former):
                     await _publish(services, name, topic)
         except (OdradekError, TimeoutError) as error:
-            log.warning("the columns of a view cannot be published to its sinks; retrying", extra={"view": name, "reason": str(error)})
+            log.warning(
+                "the columns of a view cannot be published to its sinks; retrying",
+                extra={
+                    "view": name,
+                    "reason": str(error),
+                    "help": "check the brokers, and that the server has Read on the group TOPIC.columns-0.view-heartbeat",
+                },
+            )
 
 
 async def _publish(services: Services, name: str, topic: str) -> bool:

@@ -114,7 +114,13 @@ class _Server:
             try:
                 client, peer = await loop.sock_accept(listener)
             except OSError as error:
-                log.warning("cannot accept a PostgreSQL connection", extra={"error": str(error)})
+                log.warning(
+                    "cannot accept a PostgreSQL connection",
+                    extra={
+                        "error": str(error),
+                        "help": "if the process has run out of file descriptors, raise ulimit -n; the server retries",
+                    },
+                )
                 await asyncio.sleep(_ACCEPT_RETRY_S)
                 continue
             if len(self._starting) >= STARTING_MAX:

@@ -229,6 +229,6 @@ def _peers(options: ServerOptions, port: int) -> Peers:
         has_own_ca = options.tls_ca or options.loopback_ca
         loopback_tls = RenewingContext(partial(new_context, options.loopback_ca), [options.tls_ca]) if has_own_ca else tls
     except OSError as error:
-        raise StartRefused(f"--tls-ca {options.tls_ca} cannot be used: {error}") from error
+        raise StartRefused(f"--tls-ca {options.tls_ca} cannot be used: {error}; it must be a readable file in PEM format") from error
     endpoint = HostInfo(advertised.host, advertised.port or port)
     return Peers(endpoint=endpoint, tls=tls, loopback_tls=loopback_tls, has_ca=options.tls_ca is not None)

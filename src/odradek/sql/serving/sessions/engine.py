@@ -248,7 +248,12 @@ class Engine:
                     break
                 except (OdradekError, TimeoutError) as error:
                     log.warning(
-                        "the command topic cannot be read; retrying", extra={"topic": services.commands.topic, "reason": str(error)}
+                        "the command topic cannot be read; retrying",
+                        extra={
+                            "topic": services.commands.topic,
+                            "reason": str(error),
+                            "help": "check that the cluster is available, and that the server may read the topic",
+                        },
                     )
                     await asyncio.sleep(delay_s)
 
