@@ -8,6 +8,13 @@ reassignments that it finds as an operator's, which it changes only when they wa
   Balancing moves only partitions whose replicas are all in sync, and only while every broker with replicas is up.
 - Stability: balancing starts at a wider tolerance than it ends at, a plan must reduce the imbalance that started it, and a partition that
   has moved stays for `COOLDOWN_INTERVALS`. Only lasting traffic starts a plan.
+
+A redirected move keeps its other targets and what they have copied. An original replica replaces the lost target where possible, and
+another broker does otherwise. A target that copies but gets no closer to the leader only causes a warning. If another replica is lost
+during a move, the move continues, and that replica is rebuilt afterwards.
+
+A disk looks full until its old replicas are deleted, so the controller waits for its own `log.segment.delete.delay.ms` before it moves more
+replicas off that disk.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 The controller listener copies the security settings of the inter-broker listener, so the migration never adds an unprotected port to a
 protected cluster. Config provider variables are resolved for every decision, but stay variables in the new file.
+
+`AclAuthorizer` becomes `StandardAuthorizer`, and settings that Kafka 4 removed are dropped or replaced. The setting
+`log.message.timestamp.after.max.ms` keeps its old, unlimited default.
 """
 
 from __future__ import annotations

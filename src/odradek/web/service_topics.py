@@ -1,6 +1,18 @@
 """Finds the topics of the brokers, and of services that do not report theirs: Java's workers, Confluent's registry, or one that is down.
 
 A usual name or the first records identify state, which is then protected. A weaker sign only marks a topic as internal.
+
+For example, an empty compacted topic `team-off` next to Connect's config topic `team-cfg` is taken for that worker's offsets topic. A topic
+that the user may not read counts as empty. These topics are protected:
+
+    - one with a default name, such as `_schemas`, `connect-configs` or `mm2-offsets.east.internal`;
+    - a compacted one whose first records are those of Connect or a registry;
+    - one with `audit` in its name and audit entries;
+    - an empty compacted one whose name differs from a Connect config topic's only in its last word,
+      if that word is like `off` or `status`, or if it has 25 partitions.
+
+Any other such sibling, and an empty compacted topic whose name ends in `configs`, `offsets`, `status` or `schemas`, is only internal:
+`odradek apply` neither prunes nor exports it.
 """
 
 from __future__ import annotations

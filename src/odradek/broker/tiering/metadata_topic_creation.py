@@ -1,4 +1,9 @@
-"""Creates `__remote_log_metadata` with the `rlmm.config.` settings as soon as a topic needs it."""
+"""Creates `__remote_log_metadata` with the `rlmm.config.` settings as soon as a topic needs it.
+
+The topic has `flush.messages=1`, so that a power loss cannot lose the record of a copy whose local segment is gone. Its partition count
+determines where each segment is listed, so the controller rejects more partitions. Apache Kafka accepts them, and then fails at its next
+start.
+"""
 
 from __future__ import annotations
 

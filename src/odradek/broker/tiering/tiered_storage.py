@@ -5,6 +5,10 @@ delete those segments. Leaders also run one copy task and one expiration task pe
 
 When a topic is deleted, or disables tiering with `remote.log.delete.on.disable`, the leader of the `__remote_log_metadata` partition that
 lists its segments deletes them. A topic that is merely unknown keeps its segments, and they are reported.
+
+If a topic enables tiering again before all those deletions are recorded, its uploads and retention pause for up to `LATE_DELETION_MS`.
+Local segments are thus not deleted while their copies may still be. Duplicates and unfinished uploads are removed only if all their records
+are stored elsewhere. Every deletion is recorded first, so it resumes after a restart.
 """
 
 from __future__ import annotations

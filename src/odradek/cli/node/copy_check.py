@@ -4,6 +4,9 @@ Every node fetches the metadata log twice a second. If the quorum's leader still
 original runs elsewhere. The check only reads, and needs no connection to that original.
 
 A cluster without a leader cannot answer, and may have moved as a whole, so its nodes start. `raft.endpoint_check` then guards the voters.
+
+The check is skipped if the cluster has no other node, or if all its nodes are in this folder. A leader that runs Apache Kafka or a release
+before 0.6.0 does not check a voter's new address.
 """
 
 from __future__ import annotations
