@@ -1,4 +1,15 @@
-"""Aggregates facts before their join with small dimensions. A change of a dimension then visits a few groups instead of all its facts."""
+"""Aggregates facts before their join with small dimensions. A change of a dimension then visits a few groups instead of all its facts.
+
+    SELECT n.name, SUM(o.cents) FROM orders o JOIN nations n ON o.nation = n.id GROUP BY n.name
+
+runs as if it were written like this:
+
+    SELECT n.name, SUM(o.cents)
+    FROM (SELECT nation, SUM(cents) AS cents FROM orders GROUP BY nation) o JOIN nations n ON o.nation = n.id
+    GROUP BY n.name
+
+Renaming a nation with a million orders then moves one partial sum.
+"""
 
 from __future__ import annotations
 

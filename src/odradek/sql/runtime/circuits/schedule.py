@@ -1,5 +1,9 @@
 """Decides which view of a circuit advances next, and to which commit. This module is pure.
 
+A view must not mix two commits, but waiting for every view would let one slow view delay all readers. Suppose that `balance` reads `billed`
+and `itemized`, and that `itemized` needs ten seconds for commit 8. After one turn, readers get `billed` at commit 8, and then at 9 and 10.
+`itemized` and `balance` stay at commit 7, reach 8 together, and then skip to the newest commit.
+
 A *frame* is one version of the source at one time of the clock, with the results of the views that have reached it. The newest frame is
 the *front*. A view enters a frame once all of its inputs are there, so a result never mixes two commits.
 
