@@ -66,7 +66,7 @@ def _fill(oracle, directory):
 
 
 def table_of(counts):
-    """Format the counts as docs/reference/sql-standard.md has them."""
+    """Format the counts as tests/sql/standard/README.md has them."""
     lines = [f"| Files | Queries | {' | '.join(OUTCOMES)} |", "|---|" + "--:|" * (len(OUTCOMES) + 1)]
     for subject in (*FILES, _ALL, _VIEWS):
         numbers = [counts[subject][outcome] for outcome in OUTCOMES]
