@@ -86,6 +86,8 @@ class CopyTask:
         self._reporting = asyncio.Lock()
         self._is_awake = asyncio.Event()
         self._is_awake.set()
+        # A target's client can swallow a cancellation or raise its own error instead, so the sessions check this too.
+        self._is_cancelled = False
 
     def registry(self) -> RegistryClient:
         if self._registry is None:
@@ -120,9 +122,10 @@ class CopyTask:
                         copying.result()
                     self._signals.pause_changed.clear()
                     if self._signals.is_paused:
-                        await _cancel(copying)
+                        await self._cancel(copying)
                         copying = None
                     elif copying is None:
+                        self._is_cancelled = False
                         copying = asyncio.create_task(self._run_sessions(admin), name=f"copies of {self._plan.id}")
                     self._stall.on_turn()
                     # The sessions report an outage of Kafka.
@@ -132,9 +135,15 @@ class CopyTask:
                     await _wait_for_any(signals, REPORT_S)
                     await _wait_for_any((*signals, self._is_awake))
             finally:
-                await _cancel(copying)
+                await self._cancel(copying)
                 if self._registry is not None:
                     self._registry.close()
+
+    async def _cancel(self, copying: asyncio.Task[None] | None) -> None:
+        self._is_cancelled = True
+        if copying is not None and not copying.done():
+            copying.cancel()
+            await asyncio.wait([copying])
 
     async def _report_unless_resting(self, admin: Admin) -> None:
         async with self._reporting:
@@ -144,7 +153,7 @@ class CopyTask:
                 await self._commit_to_group(admin)
 
     async def _run_sessions(self, admin: Admin) -> None:
-        while True:
+        while not self._is_cancelled:
             try:
                 await self._run_session(admin)
             except NewSession:
@@ -152,6 +161,8 @@ class CopyTask:
             except AccessDenied:
                 raise
             except _RETRIED as error:
+                if self._is_cancelled:
+                    return
                 failure = self._redacted(str(error) or type(error).__name__)
                 if failure != self._failure:
                     log.warning("a sink cannot update its copy; retrying", extra={"task": str(self._plan.id), "reason": failure})
@@ -165,7 +176,7 @@ class CopyTask:
         active_s = time.monotonic()
         try:
             await target.open()
-            while True:
+            while not self._is_cancelled:
                 started_s = time.thread_time()
                 is_busy = await session.run_round()
                 if session.is_started and (self._failure == "" or session.has_progressed):
@@ -200,7 +211,7 @@ class CopyTask:
                 async with self._reporting:
                     self._is_awake.clear()
                     watched, summary = session.resting_input(), self._entries.summary
-                if watched is None or summary is None:
+                if watched is None or summary is None or self._is_cancelled:
                     break
                 self._stall.on_turn()
                 status = replace(summary, complete_ms=_latest_complete_ms(summary, session))
@@ -301,9 +312,3 @@ async def _wait_for_any(events: Sequence[asyncio.Event], timeout_s: float | None
     finally:
         for wait in waits:
             wait.cancel()
-
-
-async def _cancel(task: asyncio.Task[None] | None) -> None:
-    if task is not None and not task.done():
-        task.cancel()
-        await asyncio.wait([task])
