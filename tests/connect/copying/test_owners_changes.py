@@ -71,3 +71,43 @@ def test_takeover_accepts_a_table_with_a_null_in_the_key_of_its_view(stack):
         stack.sql(f"CREATE MATERIALIZED VIEW pages AS SELECT url, count(*) AS n FROM {source.name}.hits GROUP BY url")
         sink = stack.sink("pages", target, "WITH (TAKE_OVER = TRUE)")
         sink.await_equal(source, target, ("SELECT url, count(*) FROM hits GROUP BY url", "SELECT url, n FROM pages"))
+
+
+def test_blocked_table_holds_up_only_the_tables_that_foreign_keys_connect_it_to(stack):
+    source, target = stack.database("postgresql"), stack.database("postgresql")
+    names = ("broken", "child", "grandchild", "posts", "comments")
+    for name in names:
+        source.run(f"CREATE TABLE {name} (id int PRIMARY KEY, n int)", f"INSERT INTO {name} VALUES (1, 0)")
+        target.run(f"CREATE TABLE {name} (id int PRIMARY KEY, n int)")
+    for child, parent in (("child", "broken"), ("grandchild", "child"), ("comments", "posts")):
+        target.run(f"ALTER TABLE {child} ADD FOREIGN KEY (id) REFERENCES {parent}")
+    queries = [f"SELECT * FROM {name}" for name in names]
+    with stack.following(source):
+        sink = stack.sink(f"SOURCE {source.name}", target, "WITH (TAKE_OVER = TRUE)")
+        sink.await_equal(source, target, *queries)
+        target.run("ALTER TABLE broken DROP n")
+        source.run("; ".join(f"INSERT INTO {name} VALUES (2, 0)" for name in names))
+        sink.await_status("blocked", "broken")
+        sink.await_equal(source, target, "SELECT * FROM posts", "SELECT * FROM comments")
+        assert target.rows("SELECT * FROM grandchild") == [(1, 0)]
+        target.run("ALTER TABLE broken ADD n int")
+        sink.await_equal(source, target, *queries)
+
+
+def test_new_task_finds_a_restore_that_later_writes_have_hidden(stack):
+    source, target = stack.database("postgresql"), stack.database("postgresql")
+    source.run("CREATE TABLE items (id int PRIMARY KEY, n int)", "INSERT INTO items SELECT n, 1 FROM generate_series(1, 200) n")
+    with stack.following(source):
+        sink = stack.sink(f"{source.name}.items", target)
+        sink.await_equal(source, target, "SELECT * FROM items")
+        source.run("INSERT INTO items SELECT n, 1 FROM generate_series(201, 300) n")
+        sink.await_equal(source, target, "SELECT * FROM items")
+        # The next whole check is then due in ten minutes.
+        assert sink.differences() == {}
+        stack.connect.put(f"{sink.path}/pause").raise_for_status()
+        sink.await_pause()
+        # The target is as if it had been restored just before the last insert.
+        target.run("DELETE FROM items WHERE id BETWEEN 101 AND 200")
+        stack.connect.post(f"{sink.path}/tasks/0/restart").raise_for_status()
+        stack.connect.put(f"{sink.path}/resume").raise_for_status()
+        sink.await_equal(source, target, "SELECT * FROM items")

@@ -17,12 +17,14 @@ from odradek.connect.connectors.batching import request_ranges
 from odradek.connect.copying.comparison import Comparison
 from odradek.connect.copying.decoding import Decoded, Failure
 from odradek.connect.copying.job import relation_named
+from odradek.connect.copying.links import links_of, waiting_for
 from odradek.connect.copying.session import Session
 from odradek.connect.copying.shapes import Origin, Shape, holds_all, plan_migration
 from odradek.connect.copying.spellings import Spellings, has_padded_key
 from odradek.connect.copying.state import CopyState, parse_state
 from odradek.connect.copying.view_records import ViewDecoder, view_shape
 from odradek.connect.copying.withheld import WithheldKeys
+from odradek.connect.plugin.row_target import StoredCopy
 from odradek.sql.language.formats.codecs import QUOTES_DOCUMENTS, Formats
 from odradek.sql.language.formats.registry import MemoryRegistry
 from odradek.sql.language.formats.spec import FormatSpec
@@ -241,3 +243,10 @@ def test_compaction_gap_does_not_restart_the_resend_that_it_has_caused(is_emptie
     session = SimpleNamespace(_retentions={"topic": (topic, math.inf)})
     asyncio.run(Session._check_tombstones(session, copy))
     assert state.needs_repair == (not is_emptied)
+
+
+def test_copy_with_unknown_links_is_connected_to_every_linked_one():
+    links = {name: links_of(StoredCopy("", True, is_linked=True)) for name in ("orders", "items")} | {"log": links_of(None)}
+    assert waiting_for(["log"], ["orders", "items"], links) == set()
+    assert waiting_for(["orders"], ["items"], links) == {"items"}
+    assert waiting_for(["uninspected"], ["orders", "items"], links) == {"orders", "items"}

@@ -5,6 +5,7 @@ comparison of `odradek sink compare` for one table. Both store what they find, a
 
 For example, an index is restored from a snapshot at 12:00:00. At 12:00:10, a quick check misses a recent row and reports that. At 12:00:20,
 the sink starts a repair, reads the copy back, and clears the report. A sink that 0.6.0 has created only counts the differences instead.
+From 12:00:10, the sink's other copies have a warning until their next quick check. So does any copy whose quick check is overdue.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
+from odradek.base.backoff import Backoff
 from odradek.changes.copy_status import JobKind, JobState, JobStatus
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
@@ -35,6 +37,11 @@ from odradek.connect.plugin.row_target import RowTarget
 # The time between two quick checks of a copy that was written in between, and of any other.
 QUICK_INTERVAL_S: Final = 9.0
 _IDLE_QUICK_INTERVAL_S: Final = 29.0
+# A sink checks this many tables within a minute.
+TABLES_PER_MINUTE: Final = 100
+# A copy without a check for this long has a warning, unless its sink has too many tables to check in this time.
+OVERDUE_S: Final = 50.0
+_LOOKUP_RETRY_MS: Final = Backoff(5_000, 600_000)
 # Whole checks take this share of a sink's time, within the limits of their interval.
 _TIME_RATIO: Final = 0.01
 _WHOLE_INTERVAL_S_MIN: Final = 600.0
@@ -51,6 +58,10 @@ _SLICE_S: Final = 0.1
 # Transaction markers have offsets too.
 _RECALLED_OFFSETS: Final = 4 * FEW_KEYS_MAX
 _RECENT_ROWS_DIFFER: Final = "rows that the sink has recently written differ in the target, which may have been restored"
+_PENDING: Final = "its check for a restore is pending, because another copy of this sink may have been restored"
+_OVERDUE: Final = "its check for a restore is overdue"
+_SLOW: Final = "the sink is busy or slow. If that lasts, check the load of its worker and its target, or divide its tables among more sinks"
+_LOOKUP_FAILS: Final = "the target fails to find its recent rows by key. `odradek sink compare` checks the whole copy"
 
 
 def whole_interval_s(duration_s: float, *, finds_rows: bool) -> float:
@@ -92,6 +103,21 @@ class BackgroundChecks:
             return f"{check.difference}. The sink repairs the copy"
         return f"{check.difference}. `odradek sink compare` lists the keys, and `odradek sink repair` writes them again"
 
+    def delay_warning(self, copy: TableCopy) -> str:
+        """Why a copy without a finding may have been restored all the same."""
+        name = copy.relation.name
+        times = self._memory.check_times.get(name)
+        if times is None or not self._target.can_find(copy.table) or self.problem(name):
+            return ""
+        if time.monotonic() - times.verified_s > max(OVERDUE_S, self._turn_s):
+            return f"{_OVERDUE}, because {_LOOKUP_FAILS if times.lookup_delay_ms else _SLOW}"
+        return _PENDING if times.verified_s < self._memory.found_s else ""
+
+    @property
+    def _turn_s(self) -> float:
+        """How long a copy may have to wait for its next inspection."""
+        return 60 * len(self._copies.by_relation) / TABLES_PER_MINUTE
+
     def _stored(self, name: str) -> StoredCheck:
         return self._entries.checks.get(name) or StoredCheck()
 
@@ -102,7 +128,7 @@ class BackgroundChecks:
     def _times(self, name: str) -> CheckTimes:
         if name not in self._memory.check_times:
             now_s = time.monotonic()
-            self._memory.check_times[name] = CheckTimes(quick_s=now_s, whole_s=now_s + _FIRST_CHECK_DELAY_S)
+            self._memory.check_times[name] = CheckTimes(verified_s=now_s, quick_s=now_s, whole_s=now_s + _FIRST_CHECK_DELAY_S)
         return self._memory.check_times[name]
 
     def _can_check(self, copy: TableCopy) -> bool:
@@ -130,14 +156,33 @@ class BackgroundChecks:
             copy.recent_rows.add(copy.decoder.decode([record]).changes)
             copy.recent_rows.written_ms = record.timestamp_ms
         copy.recent_rows.on_checked()
+        await self._check_after_restart(copy)
 
-    async def check_quickly(self, copy: TableCopy) -> None:
+    async def _check_after_restart(self, copy: TableCopy) -> None:
+        """The last task can have written all recalled rows after a restore. Only a whole check finds the rows that it has lost."""
+        name = copy.relation.name
+        if name in self._memory.check_times:
+            return
+        self._times(name)
+        check = self._stored(name)
+        # A record is older than its write, so this allows for the sink's lag.
+        latest_write_ms = copy.recent_rows.written_ms + _WHOLE_INTERVAL_S_MIN * 1_000
+        if check.checked_ms is not None and latest_write_ms >= check.checked_ms - check.duration_ms:
+            await self._store(name, replace(check, is_due=True))
+
+    def _is_quick_check_due(self, copy: TableCopy, times: CheckTimes, now_s: float) -> bool:
+        if times.quick_s < self._memory.found_s:
+            return True
+        idle_interval_s = max(_IDLE_QUICK_INTERVAL_S - self._turn_s, QUICK_INTERVAL_S)
+        return now_s - times.quick_s >= (QUICK_INTERVAL_S if copy.is_written else idle_interval_s)
+
+    async def check_quickly(self, copy: TableCopy, *, retries_lookup: bool) -> None:
         """All writes must be committed."""
         name, now_s = copy.relation.name, time.monotonic()
         if not self._can_check(copy):
             return
         times = self._times(name)
-        if now_s - times.quick_s < (QUICK_INTERVAL_S if copy.is_written else _IDLE_QUICK_INTERVAL_S):
+        if not self._is_quick_check_due(copy, times, now_s):
             return
         times.quick_s, copy.is_written = now_s, False
         with self._copies.blaming(name):
@@ -148,17 +193,24 @@ class BackgroundChecks:
             check = replace(check, column_problem=column_problem, is_due=True)
             times.whole_s = now_s
             await self._store(name, check)
-        if column_problem or check.difference or now_s < times.lookup_s:
+        if column_problem or check.difference or now_s < times.lookup_s or (times.lookup_delay_ms and not retries_lookup):
+            return
+        # The sample can have changes that a failed session has not committed.
+        if not copy.has_reached_earlier_sessions:
+            copy.is_written = True
             return
         try:
             has_difference = await self._has_recent_difference(copy)
         except ConnectError as error:
             # The cause can be one key, so only a whole check reports that the copy cannot be read.
-            times.lookup_s, times.whole_s = now_s + _WHOLE_INTERVAL_S_MIN, now_s
+            times.lookup_delay_ms = _LOOKUP_RETRY_MS.after(times.lookup_delay_ms)
+            times.lookup_s, times.whole_s = now_s + times.lookup_delay_ms / 1_000, now_s
             await self._store(name, replace(check, is_due=True))
             self._on_read_error(error)
             return
+        times.verified_s, times.lookup_delay_ms = now_s, 0
         if has_difference:
+            times.found_s = self._memory.found_s = now_s
             copy.recent_rows.clear()
             times.whole_s = max(times.requested_s + _DELAY_AFTER_REQUEST_S, now_s + _REPAIR_DELAY_S)
             await self._store(name, replace(check, difference=_RECENT_ROWS_DIFFER, has_survived_repair=False, is_due=True))
@@ -169,9 +221,6 @@ class BackgroundChecks:
             raise NewSession from error
 
     async def _has_recent_difference(self, copy: TableCopy) -> bool:
-        # The sample can have changes that a failed session has not committed.
-        if not copy.has_reached_earlier_sessions:
-            return False
         changes = [change for change in copy.recent_rows.changes if not copy.withholds(change)]
         copy.recent_rows.on_checked()
         # Two record keys can be one row of such a copy.
@@ -258,6 +307,10 @@ class BackgroundChecks:
             if job.status.id:
                 times.requested_s = now_s
             times.whole_s = max(times.requested_s + _DELAY_AFTER_REQUEST_S, now_s + _REPAIR_DELAY_S)
+            times.verified_s = max(times.verified_s, job.started_s[name])
+            if not count and times.found_s > job.started_s[name]:
+                # The target was restored after the job had read it.
+                continue
             rows = "1 row differs" if count == 1 else f"{count:,} rows differ"
             cause = " even after a repair. Check its triggers and its other writers" if is_repair else ", which was restored or changed"
             result = StoredCheck(

@@ -12,6 +12,7 @@ from odradek.changes.view_status import VIEW_REMEDY
 from odradek.client import Admin
 from odradek.client.history.source_topics import SourceTopics
 from odradek.connect.client_settings import ClientSettings
+from odradek.connect.copying.background_checks import TABLES_PER_MINUTE
 from odradek.connect.copying.copies import TAKE_OVER_REMEDY, conflict
 from odradek.connect.copying.opening import new_target, registry_of
 from odradek.connect.copying.relations import OwnedCopy, Readiness, Relation, Relations, open_relations, topic_to_authorize
@@ -24,8 +25,6 @@ from odradek.connect.plugin.settings import settings_from
 
 _CONNECTION_REMEDY: Final = "Check the address and the credentials, and that the Connect worker can reach the target"
 _SOURCE_REMEDY: Final = "Run DESCRIBE SOURCE"
-# A sink checks this many tables within a minute.
-_TABLES_PER_MINUTE: Final = 100
 
 
 class CopyCheck(NamedTuple):
@@ -126,7 +125,7 @@ def restore_delays(target: RowTarget, tables: Collection[Table]) -> list[Obstacl
             "The next one follows after 100 times the duration of the last, within 40 seconds to 24 hours"
         )
         return [Obstacle(problem, remedy)]
-    if len(tables) > _TABLES_PER_MINUTE:
-        minutes = math.ceil(len(tables) / _TABLES_PER_MINUTE)
+    if len(tables) > TABLES_PER_MINUTE:
+        minutes = math.ceil(len(tables) / TABLES_PER_MINUTE)
         return [Obstacle(f"with {len(tables):,} tables, the sink needs up to {minutes} minutes to notice a restore of one table", remedy)]
     return []

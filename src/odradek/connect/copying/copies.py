@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import math
+import time
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -19,6 +20,7 @@ from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.history.source_topics import SourceTopics
 from odradek.client.runtime.loop_time import monotonic_ms
+from odradek.connect.copying.links import links_of
 from odradek.connect.copying.recent_rows import RecentRows
 from odradek.connect.copying.relations import OwnedCopy, Readiness, Relation
 from odradek.connect.copying.shapes import plan_migration
@@ -62,12 +64,18 @@ class Block(NamedTuple):
 class CheckTimes:
     """The schedule of one copy's background checks, on the monotonic clock."""
 
+    # The start of the last check that would have noticed a restore.
+    verified_s: float
     # When the last quick check has started, and when a user's last job has ended.
     quick_s: float
     requested_s: float = -math.inf
     # The earliest times for a whole check, and for finding rows by key.
     whole_s: float = -math.inf
     lookup_s: float = -math.inf
+    # Zero unless the last attempt to find rows has failed.
+    lookup_delay_ms: int = 0
+    # When a quick check has last found a difference.
+    found_s: float = -math.inf
 
 
 @dataclass(slots=True)
@@ -78,10 +86,14 @@ class SinkMemory:
     recent_rows: dict[str, RecentRows] = field(default_factory=dict)
     # The copies that are next to be inspected. A blocked table can end each session before all have had their turn.
     inspections: deque[str] = field(default_factory=deque)
+    # The inspections have kept their schedule up to this time, on the monotonic clock.
+    inspected_s: float = field(default_factory=time.monotonic)
     blocks: dict[str, Block] = field(default_factory=dict)
-    # The copies that had no foreign key at their last inspection. While one of them is blocked, no other table waits for it.
-    unlinked: set[str] = field(default_factory=set)
+    # The foreign keys of each copy at its last inspection. See `links`.
+    links: dict[str, frozenset[int]] = field(default_factory=dict)
     check_times: dict[str, CheckTimes] = field(default_factory=dict)
+    # The latest `found_s` of any copy.
+    found_s: float = -math.inf
     # The topics that have lost records which were applied, perhaps after the last commit.
     diverged_topics: set[str] = field(default_factory=set)
 
@@ -122,7 +134,7 @@ class Copies:
                 log.warning("a sink cannot write one of its tables", extra={"relation": relation, "reason": str(error)})
             if previous is None:
                 # It can have gained a foreign key since its last inspection. The first retry finds out.
-                self._memory.unlinked.discard(relation)
+                self._memory.links.pop(relation, None)
             delay_ms = BLOCKED_RETRY_MS.after(0 if previous is None else previous.delay_ms)
             self._memory.blocks[relation] = Block(str(error), monotonic_ms() + delay_ms, delay_ms)
             if not isinstance(error, _Conflict):
@@ -184,7 +196,7 @@ class Copies:
                 former = await self._inspect(former_name)
                 stored = former if self._own_state(former) else stored
         state = self._own_state(stored)
-        self._note_links(relation.name, stored)
+        self._memory.links[relation.name] = links_of(stored)
         if stored is not None and state is not None:
             if state.relation != relation.name and _is_present(relations.get(state.relation)):
                 raise _Conflict(f"{location} is already the copy of {state.relation}. Copy one of the two with a separate sink")
@@ -196,6 +208,7 @@ class Copies:
         recent_rows = self._memory.recent_rows[relation.name] = RecentRows()
         copy = TableCopy(relation, state, withheld, recent_rows, self._target)
         if stored is None:
+            self._memory.check_times.pop(relation.name, None)
             await self._entries.store_check(relation.name, None)
             await self._target.create(table, state.text)
         # Two sinks must not keep taking a table from each other.
@@ -211,12 +224,6 @@ class Copies:
             raise _Conflict(f"{conflict(location, stored)}. {TAKE_OVER_REMEDY}")
         copy.is_dirty = True
         return copy
-
-    def _note_links(self, name: str, stored: StoredCopy | None) -> None:
-        if stored is not None and stored.is_linked:
-            self._memory.unlinked.discard(name)
-        else:
-            self._memory.unlinked.add(name)
 
     def _former_names(self, relation: Relation, relations: Mapping[str, Relation]) -> list[TableName]:
         assert relation.shape is not None, "the caller has checked it"
@@ -300,6 +307,7 @@ class Copies:
             state.shape, state.relation, copy.is_dirty = migration.shape, relation.name, True
             copy.generation += 1
             copy.recent_rows.clear()
+        copy.recent_rows.use_table(copy.table)
         needs_rebuild = migration.needs_rebuild or (state.needs_repair and not self._target.is_readable)
         if is_altered and not needs_rebuild:
             try:
@@ -327,7 +335,7 @@ class Copies:
         if stored is None or stored.state != copy.stored_text or (copy.state.has_rows and not stored.has_rows):
             raise NewSession
         copy.is_linked = stored.is_linked
-        self._note_links(copy.relation.name, stored)
+        self._memory.links[copy.relation.name] = links_of(stored)
         copy.state.has_rows |= stored.has_rows and self._target.is_readable
         if checks_log:
             with self.blaming(copy.relation.name):

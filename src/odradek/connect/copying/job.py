@@ -7,6 +7,7 @@ key without a record after those offsets must have been the same in both. A repa
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import AsyncGenerator, Callable, Collection, Sequence
 from contextlib import aclosing, nullcontext
 from typing import Final, TypeVar, final
@@ -19,6 +20,7 @@ from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.history.source_topics import SourceTopics, has_gaps, next_offset_of, record_lists
 from odradek.connect.copying.comparison import Comparison
 from odradek.connect.copying.copies import Copies, SinkMemory
+from odradek.connect.copying.links import waiting_for
 from odradek.connect.copying.reading import BATCH_RECORDS
 from odradek.connect.copying.relations import Readiness, Relations
 from odradek.connect.copying.spellings import Spellings
@@ -55,6 +57,7 @@ class _TableJob:
         self.result = TableComparison(copy.relation.name, copy.relation.topic)
         self.failures = WithheldKeys()
         self.unexplained_count = 0
+        self.started_s = time.monotonic()
         self._topics, self._generation = topics, copy.generation
         self._starts = {partition: copy.offset(partition) for partition in topics.partitions(copy.relation.topic)}
         self._offsets: dict[TopicPartition, int] = {}
@@ -119,6 +122,8 @@ class Job:
         self._sent_again: set[str] = set()
         # By relation, the rows that differed at its last comparison, apart from the withheld ones.
         self.remaining: dict[str, int] = {}
+        # By relation, when that comparison has started, on the monotonic clock.
+        self.started_s: dict[str, float] = {}
         # While a repair reads back what it has written, the results of its first pass.
         self._repaired: dict[str, TableComparison] = {}
         self._steps = self._run()
@@ -273,7 +278,7 @@ class Job:
         if copy is None:
             return None
         if not copy.state.is_complete or self._copies.needs_migration(copy):
-            return self._blocked_link() if copy.is_linked else None
+            return self._blocked_link(name) if copy.is_linked else None
         if relation.readiness is Readiness.SETTLING or relation.is_backfilling:
             return None
         if not any((await self._topics.starts([relation.topic])).values()):
@@ -281,10 +286,10 @@ class Job:
         copy.state.has_lost_records |= copy.state.needs_repair
         return _DELETED_START
 
-    def _blocked_link(self) -> str | None:
-        """The tables with foreign keys wait for a blocked one, which is not retried during a job. So the job must not wait too."""
+    def _blocked_link(self, linked: str) -> str | None:
+        """A table with foreign keys can wait for a blocked one, which is not retried during a job. So the job must not wait too."""
         for name, block in self._memory.blocks.items():
-            if name not in self._memory.unlinked and name not in self._copies.by_relation:
+            if name not in self._copies.by_relation and waiting_for([name], [linked], self._memory.links):
                 return f"it has foreign keys, so it waits for {name}, which is blocked: {block.problem}"
         return None
 
@@ -338,5 +343,6 @@ class Job:
         await self._copies.commit()
         for table in tables:
             self.remaining[table.result.relation] = table.unexplained_count
+            self.started_s[table.result.relation] = table.started_s
             problem = table.copy.problem or table.failures.problem or table.copy.relation.problem
             self._results[table.result.relation] = replace(table.result, problem=problem[:_PROBLEM_CHARACTERS_MAX])

@@ -15,6 +15,7 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Final, final
 
+from odradek.changes.rows import Table
 from odradek.connect.copying.decoding import Change
 from odradek.connect.copying.withheld import EXTRA_ROW_PREFIX
 
@@ -30,7 +31,14 @@ class RecentRows:
     def __init__(self) -> None:
         # When the copy's latest change was written. Before the task's first write, that is the time of its last record.
         self.written_ms = 0
+        self._table: Table | None = None
         self.clear()
+
+    def use_table(self, table: Table) -> None:
+        """Forget changes with other columns. Another task can have migrated the copy between two sessions."""
+        if table != self._table:
+            self._table = table
+            self.clear()
 
     def clear(self) -> None:
         # The three parts are record keys.

@@ -25,6 +25,7 @@ from odradek.connect.copying.background_checks import BackgroundChecks
 from odradek.connect.copying.copies import Copies, NewSession, SinkMemory
 from odradek.connect.copying.cuts import Cuts
 from odradek.connect.copying.job import Job
+from odradek.connect.copying.links import waiting_for
 from odradek.connect.copying.reading import fetch_after
 from odradek.connect.copying.relations import Readiness, Relation, open_relations
 from odradek.connect.copying.stored_entries import StoredEntries
@@ -42,6 +43,8 @@ DESCRIPTION_INTERVAL_S: Final = 2.0
 # Each copy is inspected at this interval, unless that would exceed the rate.
 INSPECTION_INTERVAL_S: Final = 5.0
 _INSPECTIONS_PER_S: Final = 2
+# How long the inspections may delay a round, after a slow one has delayed them.
+_INSPECTION_SLICE_S: Final = 1.0
 # A transaction that waits this long for a cut after a gap is rolled back.
 _OPEN_WAIT_S_MAX: Final = 30.0
 _FETCHED_PARTITIONS_MAX: Final = 16
@@ -86,7 +89,7 @@ class Session:
         self._cuts = Cuts(self._topics, task.registry)
         self._listing = Listing({}, 0)
         self._described: list[str] = []
-        self._described_s = self._committed_s = self._inspected_s = -math.inf
+        self._described_s = self._committed_s = -math.inf
         # While the target's transaction is not at a cut: its members, and since when.
         self._unfinished: tuple[list[TableCopy], float] | None = None
         # The relations that are not written, because they wait for another one or are not ready themselves.
@@ -111,10 +114,9 @@ class Session:
             return True
         self.copies.update(self.relations.by_name)
         if self._unfinished is None:
-            # Another failure would end the session, and with it the job.
-            has_job = self._job is not None or self._checks.is_running
-            await self.copies.open_new(self.relations.by_name, self.relations.identity, retries_blocked=not has_job)
-            await self._inspect()
+            await self.copies.open_new(self.relations.by_name, self.relations.identity, retries_blocked=not self._has_job)
+            if self._is_inspection_due():
+                await self._inspect(checks_log=True)
         self.is_started = True
         members, loaded = self._divide()
         is_busy = await self._advance_members(members, mark)
@@ -129,6 +131,11 @@ class Session:
         self.has_progressed = len(current) == len(members) + len(loaded) or self._committed_s > -math.inf
         return is_busy
 
+    @property
+    def _has_job(self) -> bool:
+        """Nothing that has failed is retried meanwhile, because another failure would end the session, and with it the job."""
+        return self._job is not None or self._checks.is_running
+
     def resting_input(self) -> SinkInput | None:
         """None unless further rounds have nothing to do or to report until this input changes."""
         if self._unfinished or self._job or self._task.request or self._held or self._memory.blocks or self.problem:
@@ -139,7 +146,7 @@ class Session:
             state, relation = copy.state, copy.relation
             if copy.lag or copy.is_dirty or self.copies.needs_migration(copy) or relation.readiness is not Readiness.READY:
                 return None
-            if copy.withheld.has_changes:
+            if copy.withheld.has_changes or self._checks.delay_warning(copy):
                 return None
             if not state.is_complete or state.needs_repair or state.has_lost_records or not copy.has_reached(ready_offsets(relation)):
                 return None
@@ -155,13 +162,7 @@ class Session:
             # A round starts from the source's last report, which would be as old as the rest.
             await self.relations.refresh(self._entries.owned, has_news=True)
         else:
-            await self._inspect_next(checks_log=checks_log)
-
-    async def _inspect_next(self, *, checks_log: bool) -> None:
-        copy = await self.copies.inspect_next(checks_log=checks_log)
-        if copy is not None and self._job is None:
-            await self._checks.check_quickly(copy)
-        self._inspected_s = time.monotonic()
+            await self._inspect(checks_log=checks_log)
 
     def _live_copies(self) -> list[TableCopy]:
         return [copy for copy in self.copies.by_relation.values() if copy.relation.readiness is not Readiness.DROPPED]
@@ -201,9 +202,22 @@ class Session:
     def inspection_interval_s(self) -> float:
         return max(INSPECTION_INTERVAL_S / max(len(self.copies.by_relation), 1), 1 / _INSPECTIONS_PER_S)
 
-    async def _inspect(self) -> None:
-        if time.monotonic() - self._inspected_s >= self.inspection_interval_s and not self._is_buffering():
-            await self._inspect_next(checks_log=True)
+    def _is_inspection_due(self) -> bool:
+        # Before a session's first migrations, each copy would lose its turn.
+        is_due = self.is_started and time.monotonic() - self._memory.inspected_s >= self.inspection_interval_s
+        return is_due and not self._is_buffering()
+
+    async def _inspect(self, *, checks_log: bool) -> None:
+        """Inspect and check the next copy, and any others that are due. The schedule is behind by at most one turn of each copy."""
+        memory, interval_s, started_s = self._memory, self.inspection_interval_s, time.monotonic()
+        memory.inspected_s = max(memory.inspected_s, started_s - interval_s * len(self.copies.by_relation))
+        while True:
+            memory.inspected_s = min(memory.inspected_s + interval_s, time.monotonic())
+            copy = await self.copies.inspect_next(checks_log=checks_log)
+            if copy is not None:
+                await self._checks.check_quickly(copy, retries_lookup=not self._has_job)
+            if not self._is_inspection_due() or time.monotonic() - started_s >= _INSPECTION_SLICE_S:
+                return
 
     def _is_buffering(self) -> bool:
         return time.monotonic() - self._committed_s < self._target.commit_interval_s and self._is_dirty()
@@ -241,9 +255,7 @@ class Session:
         held = {relation.name for relation in unready}
         if any(relation.readiness is not Readiness.BLOCKED and relation.name not in self._memory.blocks for relation in unready):
             return held | {copy.relation.name for copy in members}
-        if not held <= self._memory.unlinked:
-            return held | {copy.relation.name for copy in members if copy.is_linked}
-        return held
+        return held | waiting_for(held, [copy.relation.name for copy in members if copy.is_linked], self._memory.links)
 
     async def _advance_members(self, members: list[TableCopy], mark: Mark) -> bool:
         if self._unfinished is not None:
@@ -431,6 +443,8 @@ class Session:
             problem = copy.problem if copy.state.is_complete and copy.problem else problem
             if (finding := self._checks.problem(name)) and phase in (CopyPhase.STREAMING, CopyPhase.DIFFERS):
                 phase, problem = CopyPhase.DIFFERS, ". ".join(filter(None, (finding, problem)))
+            if phase is CopyPhase.STREAMING:
+                problem = ". ".join(filter(None, (problem, self._checks.delay_warning(copy))))
         lag = copy.lag if copy and phase is CopyPhase.COPYING else 0
         return TableCopyStatus(name, relation.topic, location, phase, problem, lag, self._checks.checked_ms(name))
 

@@ -36,6 +36,8 @@ class StoredCopy(NamedTuple):
     has_rows: bool
     # Whether constraints tie it to other tables, so that even its first copy has to be part of one transaction with theirs.
     is_linked: bool = False
+    # The target's ids of this table and of those that its constraints tie it to. Without them, all linked tables count as one group.
+    links: frozenset[int] = frozenset()
 
 
 class Rejection(NamedTuple):

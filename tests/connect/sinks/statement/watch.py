@@ -18,6 +18,8 @@ STATED_DELAY_S = 60
 POLL_S = 2
 # A wrong claim within the stated delay is checked again at this interval, or when the table's status changes.
 REREAD_S = 15
+# The start of the warning that a check is pending or overdue. It excuses only what the owner has changed, and has to end too.
+UNCHECKED = "its check for a restore is "
 
 
 @dataclass
@@ -71,7 +73,7 @@ class Watch:
         table = _table_of(copy, status)
         if self._has_limits and _problem_of(copy, status):
             return REPORTED
-        if self._claims(table, status):
+        if self._claims(copy, table, status):
             return self._judge_claim(copy, progress, status, elapsed_s, is_last=is_last)
         if not is_last and self._owner.follow_remedy(copy, _own_problem(copy, status)):
             progress.wrong_s = 0.0
@@ -82,10 +84,11 @@ class Watch:
                 return EQUAL
         return STOPPED if is_last else None
 
-    def _claims(self, table, status):
+    def _claims(self, copy, table, status):
         if table is None or status["phase"] in ("starting", "blocked") or (status["complete_ms"] or 0) <= self._written_ms:
             return False
-        return table["phase"] == "streaming" and not table["problem"]
+        problem = table["problem"] if copy.id in self._owner.unnoticed else _lasting_problem(table)
+        return table["phase"] == "streaming" and not problem
 
     def _judge_claim(self, copy, progress, status, elapsed_s, *, is_last):
         table = _table_of(copy, status)
@@ -131,6 +134,10 @@ def _is_running(status):
     return status.get("phase") == "streaming" and status["problem"] in ("", *reports)
 
 
+def _lasting_problem(table):
+    return "" if table["problem"].startswith(UNCHECKED) else table["problem"]
+
+
 def _table_of(copy, status):
     tables = [table for table in status.get("tables", ()) if table["target"].rpartition(".")[2] == copy.name]
     return next((table for table in tables if table["phase"] != "dropped"), None)
@@ -149,5 +156,5 @@ def _problem_of(copy, status):
     """A lasting problem of the copy's table, or of one that it waits for. A migration's problems pass, so they do not count."""
     table = _table_of(copy, status)
     if table is not None and table["phase"] in ("streaming", "differs", "blocked"):
-        return table["problem"]
+        return _lasting_problem(table)
     return next((table["problem"] for table in status.get("tables", ()) if table["phase"] == "blocked"), "")

@@ -53,7 +53,8 @@ _MISSING_KEY: Final = "42P10"
 _STAGE_COLUMNS: Final = "0 AS batch, false AS is_delete, 0 AS line, NULL::text AS problem"
 _STAGED_COLUMN: Final = re.compile(r"\bc(\d+)\b")
 _FIND: Final = """
-    SELECT c.oid::bigint, c.relkind, EXISTS (SELECT FROM pg_constraint WHERE contype = 'f' AND c.oid IN (conrelid, confrelid)),
+    SELECT c.oid::bigint, c.relkind,
+        ARRAY(SELECT unnest(ARRAY[conrelid, confrelid])::bigint FROM pg_constraint WHERE contype = 'f' AND c.oid IN (conrelid, confrelid)),
         to_regclass(%s) IS NOT NULL
     FROM pg_class c WHERE c.oid = to_regclass(%s)"""
 _COLUMNS: Final = """
@@ -138,14 +139,14 @@ class PostgresTarget(SqlTarget):
         found = self._run(_FIND, (self._quoted(TableName(name.schema, STATE_TABLE)), self._quoted(name)))
         if not found:
             return None
-        ((oid, kind, is_linked, has_states),) = found
+        ((oid, kind, linked_oids, has_states),) = found
         if kind not in ("r", "p") or name.name == STATE_TABLE:
             raise ConnectError(f"{self.location(name)} exists, and is not a table that a sink can write. Choose another name")
         query = f"SELECT state FROM {identifier(self._schema(name), STATE_TABLE)} WHERE name = %s AND table_oid = %s"
         states = self._run(query, (name.name, oid)) if has_states else []
         self._states[name] = states[0][0] if states else ""
         ((has_rows,),) = self._run(f"SELECT EXISTS (SELECT FROM {self._quoted(name)})")
-        return StoredCopy(self._states[name] or None, has_rows, is_linked)
+        return StoredCopy(self._states[name] or None, has_rows, is_linked=bool(linked_oids), links=frozenset({oid, *linked_oids}))
 
     def _prepare_schema(self, name: TableName) -> None:
         """IF NOT EXISTS would need the privilege to create even if nothing is missing."""
