@@ -162,7 +162,7 @@ async def test_shutdown_request_reaches_the_others_and_another_topology_is_fatal
     async with member() as first:
         await assignment_with(first, 2)
         async with member(subtopology_id="1") as other:
-            with pytest.raises(BrokerError, match="Topology updates"):
+            with pytest.raises(BrokerError, match=r"Topology updates .* group\.protocol=classic.* `odradek group delete \S+`"):
                 await until(other.poll)
         async with member() as failing:
             await failing.request_shutdown()

@@ -38,6 +38,19 @@ log = logging.getLogger("odradek.client")
 NO_ENDPOINTS: Final = -1
 _NOTHING: Final = StreamsAssignment()
 _LOST: Final = StreamsAssignment(is_lost=True)
+# Coordinators reject another topology with the general code INVALID_REQUEST, so only the message identifies that case.
+_TOPOLOGY_REJECTION: Final = "Topology updates are not supported"
+
+
+def _with_advice(error: ClientError, group_id: str) -> ClientError:
+    """Add the cause and the remedies to the rejection of a changed topology. Any other error is returned unchanged."""
+    if not isinstance(error, BrokerError) or not error.message.startswith(_TOPOLOGY_REJECTION):
+        return error
+    return BrokerError(
+        error.code,
+        f"{error.message} This program's topology differs from that of the streams group {group_id}. Stop all instances. "
+        f"To keep the offsets, run this program once with group.protocol=classic. Otherwise, run `odradek group delete {group_id}`",
+    )
 
 
 @final
@@ -123,7 +136,7 @@ class StreamsHeartbeats(EpochAdapter[StreamsGroupHeartbeatResponse]):
         return not self._target.is_lost
 
     def on_error(self, error: ClientError) -> bool:
-        self.failure = error
+        self.failure = _with_advice(error, self._joining.group_id)
         self.progress.set()
         return False
 
