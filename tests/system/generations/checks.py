@@ -160,19 +160,19 @@ Check = Callable[[str], Awaitable[None]]
 
 # In this order, because some look at what others have left.
 CHECKS: Final[Mapping[str, Check]] = {
-    "write with every codec": write_with_every_codec,
-    "write once and in order": write_once_and_in_order,
-    "transactions, with a group's offsets": write_in_transactions,
-    "classic groups": share_in_a_classic_group,
-    "groups of KIP-848": share_in_a_consumer_group,
-    "offsets by time": look_up_by_time,
-    "topics and their records": look_after_topics,
-    "settings of topics changed": change_settings_of_topics,
-    "groups and their offsets": look_after_groups,
-    "single offsets of a group deleted": delete_offsets_of_a_group,
-    "the quorum": describe_the_quorum,
-    "transactions listed": list_transactions,
-    "moves of replicas": move_replicas,
+    "all compression codecs": write_with_every_codec,
+    "idempotent producer": write_once_and_in_order,
+    "transactions with offset commits": write_in_transactions,
+    "classic group protocol": share_in_a_classic_group,
+    "consumer group protocol (KIP-848)": share_in_a_consumer_group,
+    "offset lookup by timestamp": look_up_by_time,
+    "topic administration": look_after_topics,
+    "altering topic settings": change_settings_of_topics,
+    "group administration": look_after_groups,
+    "deleting committed offsets": delete_offsets_of_a_group,
+    "describing the KRaft quorum": describe_the_quorum,
+    "listing transactions": list_transactions,
+    "partition reassignment": move_replicas,
     "the command line": use_the_command_line,
 }
 
