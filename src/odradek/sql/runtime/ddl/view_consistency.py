@@ -17,6 +17,10 @@ from odradek.sql.runtime.ddl.view_circuits import circuit_database
 from odradek.sql.runtime.ddl.view_inputs import read_steps
 
 _PARTIAL: Final = "The view is eventually consistent, so it can show part of a database transaction"
+_SKIP_CHECK: Final = (
+    "Creating a view of a source needs Read on the source's transaction topic. "
+    "To skip this check, add WITH (CONSISTENCY = 'EVENTUAL') before AS. The view still shows whole transactions."
+)
 
 
 def with_consistency(view: ViewPlan, old: Source | None, clause: WithClause, catalog: Catalog, facts: Facts) -> ViewPlan:
@@ -35,7 +39,7 @@ def with_consistency(view: ViewPlan, old: Source | None, clause: WithClause, cat
             return with_transaction_log(view, clause.text("TRANSACTION_TOPIC"), facts)
         except SqlError as error:
             if stated is None:
-                error.hint = "A view of a source shows whole transactions, unless you add WITH (CONSISTENCY = 'EVENTUAL') before AS."
+                error.hint = _SKIP_CHECK
             raise
     if "TRANSACTION_TOPIC" in clause:
         raise clause.error("TRANSACTION_TOPIC", "TRANSACTION_TOPIC applies only with CONSISTENCY = 'TRANSACTION'.")
