@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from itertools import repeat
 from operator import index
 from typing import Any, Generic, TypeVar
 
@@ -84,6 +85,17 @@ class KeyValueStore(StateStore, Generic[K, V]):
     def write(self, key: K, value: V | None, timestamp: int, data: bytes | None = None) -> bool:
         self.cache.put(self.encode_key(key), value, timestamp, data)
         return True
+
+    def write_serialized(self, keys: Sequence[bytes], values: Sequence[bytes | None], timestamp: int) -> None:
+        """Write to the backend and the changelog, past the cache. A listener of the cache does not receive these updates."""
+        context, task = self._context, self._context.task
+        self.cache.flush()
+        self.cache.invalidate()
+        prefix = stored_form(b"", timestamp)
+        assert prefix is not None
+        context.backend.write(zip(keys, [None if value is None else prefix + value for value in values], strict=True))
+        if context.is_logged:
+            task.output += zip(repeat(context.topic), repeat(task.partition), keys, values, repeat(timestamp), repeat(()), repeat(None))
 
     def forward_on_flush(self, listener: FlushListener, sends_old: bool) -> bool:
         return not self._context.emits_each and self.cache.forward_on_flush(listener, sends_old)

@@ -207,7 +207,7 @@ def test_index_returns_only_committed_rows(server, sql, connector, monkeypatch):
         await commit(self)
 
     fetched, published, held, released = [], [], threading.Event(), threading.Event()
-    decode, write, commit = tables._rows, Publisher._append, client.Producer.commit_transaction
+    decode, write, commit = tables._rows, Publisher._publish_page, client.Producer.commit_transaction
     find = LocalTable.find
 
     def counting_find(*arguments):
@@ -229,7 +229,7 @@ def test_index_returns_only_committed_rows(server, sql, connector, monkeypatch):
     assert (counts(1), counts(2)) == ((3, 3), (0, 0))
 
     # Now the store has the new rows, but their Kafka transaction is open.
-    monkeypatch.setattr(Publisher, "_append", lambda *arguments: published.append(write(*arguments)))
+    monkeypatch.setattr(Publisher, "_publish_page", lambda self, keys, rows: published.extend(keys) or write(self, keys, rows))
     monkeypatch.setattr(client.Producer, "commit_transaction", held_commit)
     try:
         connector.write([last])

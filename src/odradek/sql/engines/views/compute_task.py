@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import partial
-from typing import Final, final
+from typing import Any, Final, final
 
 from odradek.changes.commits.items import SEQUENCED
 from odradek.sql.engines.views.collations import check_collation_keys
@@ -20,6 +20,8 @@ from odradek.sql.engines.views.operators.change_table import ChangeTable
 from odradek.sql.engines.views.operators.clock import ClockTest
 from odradek.sql.engines.views.operators.deferred import Deferred
 from odradek.sql.engines.views.operators.explode import Explode
+from odradek.sql.engines.views.operators.first_row import FirstRow
+from odradek.sql.engines.views.operators.input_buffers import input_buffer, keeps_first_row
 from odradek.sql.engines.views.operators.join import Join
 from odradek.sql.engines.views.operators.result import KeyedResult, KeylessResult, Publish
 from odradek.sql.engines.views.operators.table import Table
@@ -54,6 +56,10 @@ from odradek.streams.records import RawRecord
 # The steps run when this much input has arrived, and before each commit.
 _BATCH_ITEMS: Final = 32_768
 _BATCH_BYTES: Final = 2 << 20
+# The same limits for input that is combined by key. An item whose key is already buffered counts for a share of its size.
+_BUFFERED_KEYS_MAX: Final = 65_536
+_BUFFERED_BYTES_MAX: Final = 4 << 20
+_REPEATED_KEY_SHARE: Final = 0.125
 # This bounds the memory of a transaction if the commit interval is long.
 _RUNS_PER_COMMIT_MAX: Final = 4
 # The steps of a view with NOW() also run at this interval.
@@ -79,6 +85,8 @@ class ComputeTask:
         self._held = publisher.held
         self._exchange.on_doubt = self._held.doubt
         self._items = self._size_bytes = self._runs = 0
+        self._buffers = {step.number: buffer for step in view.plan.steps if (buffer := input_buffer(step)) is not None}
+        self._buffered_keys = self._buffered_bytes = 0
         header, expected = state.section(0, TaskSection.FORMAT), f"{view.plan.fingerprint}/{view.partitions}"
         if (stored := header.synced().get(header.prefix)) is not None:
             _check_format(stored.decode().removesuffix(_NEWER_STATE), expected)
@@ -98,8 +106,8 @@ class ComputeTask:
         self._starts, self._pieces = state.section(0, TaskSection.SOURCE_STARTS), state.section(0, TaskSection.PIECES)
         check_collation_keys(view.plan, node.context.offset_metadata)
         check_zone_rules(view.plan, view.env.functions, node.context.offset_metadata)
-        self._gate = Gate(view, view.plan.transactions, node, state, publisher.publish) if view.plan.transactions else None
-        publish: Publish = self._gate.hold if self._gate else publisher.publish
+        self._gate = Gate(view, view.plan.transactions, node, state, publisher.publish_all) if view.plan.transactions else None
+        publish: Publish = self._gate.hold if self._gate else publisher.publish_all
         self._schedulers: dict[Step, Scheduler] = {}
         pacer = node.environment.pacer
         for step in view.plan.steps:
@@ -134,9 +142,9 @@ class ComputeTask:
                 raise UnfinishedLoad
             if self._gate and side == SEQUENCED:
                 self._items += self._gate.receive(record.offset, number, data)
+                self._size_bytes += len(data)
             elif items := self._schedulers[plan.steps[number - 1]].operator.decoders[side](data):
-                self._exchange.inboxes[number][side] += items
-                self._items += len(items)
+                self._receive(number, side, items, len(data))
             elif any(header.key == DOUBT.key for header in record.headers):
                 self._held.doubt()
             else:
@@ -148,12 +156,33 @@ class ComputeTask:
             if not self._has_progress:
                 self._progress.writes[self._progress.prefix], self._has_progress = b"1", True
             self._is_due = True
-            self._size_bytes += len(data)
-            if self._items >= _BATCH_ITEMS or self._size_bytes >= _BATCH_BYTES:
+            if self._has_full_batch():
                 self._run()
                 self._context.commit_requested |= self._runs >= _RUNS_PER_COMMIT_MAX or not self._is_idle()
                 self._context.is_interrupted = True
                 return
+
+    def _receive(self, number: int, side: int, items: list[Any], size_bytes: int) -> None:
+        if side == 0 and number in self._buffers:
+            new_count = self._buffers[number].add(items)
+            counted_items = new_count + _REPEATED_KEY_SHARE * (len(items) - new_count)
+            self._buffered_keys += new_count
+            self._buffered_bytes += int(size_bytes * counted_items / len(items))
+            self._node.environment.pacer.offer_pause()
+        else:
+            self._exchange.inboxes[number][side] += items
+            self._items += len(items)
+            self._size_bytes += size_bytes
+
+    def _has_full_batch(self) -> bool:
+        has_full_buffers = self._buffered_keys >= _BUFFERED_KEYS_MAX or self._buffered_bytes >= _BUFFERED_BYTES_MAX
+        return has_full_buffers or self._items >= _BATCH_ITEMS or self._size_bytes >= _BATCH_BYTES
+
+    def _drain_buffers(self) -> None:
+        self._buffered_keys = self._buffered_bytes = 0
+        for number, buffer in self._buffers.items():
+            if items := buffer.take():
+                self._exchange.inboxes[number][0] += items
 
     def flush(self) -> None:
         gate = self._gate
@@ -194,6 +223,7 @@ class ComputeTask:
     def _run(self) -> None:
         self._items, self._size_bytes, self._is_due = 0, 0, False
         self._runs += 1
+        self._drain_buffers()
         self._context.timestamp = self._context.now_ms()
         if self._gate and self._gate.is_releasing:
             return
@@ -243,6 +273,8 @@ def _operator(step: Step, resources: Resources, publish: Publish) -> Operator:
             return ClockTest(step, resources)
         case JoinStep():
             return Join(step, resources)
+        case TopStep() if keeps_first_row(step):
+            return FirstRow(step, resources)
         case TopStep():
             return TopRows(step, resources) if step.function == "ROW_NUMBER" else TopPeers(step, resources)
         case ResultStep():

@@ -8,7 +8,7 @@ The only compute task of a view sees its own errors begin and end. Any other fau
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from hashlib import blake2b
 from typing import Final, final
 
@@ -97,10 +97,19 @@ class HeldOutput:
             return True
         if self._has_keys:
             self._held.writes[self._held.prefix + pack(key)] = None
+        self.note_unsent((key,))
+        return False
+
+    @property
+    def is_clear(self) -> bool:
+        """Whether nothing is held. The caller may then replace the calls of `holds` with one of `note_unsent`."""
+        return not (self._is_holding or self._has_keys)
+
+    def note_unsent(self, keys: Iterable[Row]) -> None:
+        """Call this before the changes of these keys are added to the task's output."""
         if not self._context.output:
             self._unsent.clear()
-        self._unsent.append(key)
-        return False
+        self._unsent += keys
 
     def flush(self, *, is_complete: bool) -> None:
         """Prepare a commit. `is_complete` means that the rows store has the effects of all changes that the steps have received."""

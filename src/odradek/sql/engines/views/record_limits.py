@@ -35,13 +35,13 @@ class OmittedRows:
 
     def __init__(self, keys: Section, problems: Problems, problem_name: str) -> None:
         self._keys, self._problems, self._problem_name = keys, problems, problem_name
-        self._may_have_keys = bool(keys.synced().scan(keys.prefix, keys.prefix + END, 1))
+        self.may_have_keys = bool(keys.synced().scan(keys.prefix, keys.prefix + END, 1))
 
     def update(self, key: Row, *, is_omitted: bool) -> bool:
         """Call this for each change of the result. Return whether the row is newly omitted."""
-        if not (is_omitted or self._may_have_keys):
+        if not (is_omitted or self.may_have_keys):
             return False
-        self._may_have_keys = True
+        self.may_have_keys = True
         entry = self._keys.prefix + blake2b(pack(key), digest_size=16).digest()
         was_omitted = self._keys.get(entry) is not None
         if is_omitted != was_omitted:
@@ -55,6 +55,10 @@ class OversizedRows:
     def __init__(self, keys: Section, problems: Problems, bytes_max: int) -> None:
         self._omitted = OmittedRows(keys, problems, OVERSIZED)
         self._problems, self._bytes_max = problems, bytes_max
+
+    @property
+    def may_have_keys(self) -> bool:
+        return self._omitted.may_have_keys
 
     def omits(self, key: Row, size_bytes: int) -> bool:
         """Call this for each change of the result. A deletion has the size 0."""

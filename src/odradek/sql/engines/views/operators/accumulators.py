@@ -23,7 +23,7 @@ from odradek.sql.engines.views.relations import Call
 from odradek.sql.language.codegen.writer import Writer
 from odradek.sql.language.functions import exact_sums
 from odradek.sql.language.functions.java_numbers import EXACT, rescale
-from odradek.sql.language.types.sql_types import BIGINT, BYTES, DOUBLE, NUMERIC, DecimalType, Row, SqlType
+from odradek.sql.language.types.sql_types import BIGINT, BYTES, DOUBLE, INTEGER, NUMERIC, DecimalType, Row, SqlType
 
 # The key of a group, and what to add to its state.
 Partial: TypeAlias = tuple[Row, Sequence[Any]]
@@ -156,6 +156,8 @@ class Accumulators:
         if call.function == "FIRST":
             decode = row_decoder([sql_type])
             return lambda state: state[slot] and decode(tail_of(state[slot]))[0]
+        if call.is_standard and call.function == "SUM" and sql_type in (INTEGER, BIGINT):
+            return lambda state: Decimal(state[slot + 1]) if state[slot] > 0 else None
         if call.is_standard:
             return self._standard_result(call, on_error)
         if sql_type == DOUBLE:

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
+from itertools import count
 from typing import Any, Final, TypeAlias, final
 
 from odradek.base.java.calendar import DAY_MS
 from odradek.sql.engines.adhoc.run import picker
-from odradek.sql.engines.views.encoding import Change, batch_decoder, key_getter, order_encoder, pack, row_decoder, unpack
+from odradek.sql.engines.views.encoding import Change, batch_decoder, key_getter, order_encoder, pack, pack_all, row_decoder, unpack
 from odradek.sql.engines.views.operators.accumulators import Accumulators, Partial, least
 from odradek.sql.engines.views.operators.base import PAGE_ROWS, Operator, Resources
 from odradek.sql.engines.views.operators.ordered_values import Collection, Percentile
@@ -34,6 +35,7 @@ class Aggregate(Operator):
         self._key_of = key_getter(self._input.keys)
         self._encode_key: Callable[[Row], bytes] = pack
         self._groups = resources.section(0)
+        self._pacer = resources.pacer
         # The weight of each value in each group, for the calls that need them.
         self._values = {call: resources.section(1 + slot) for call, slot in accumulators.slots.items() if step.stores_values(call)}
         self._ordered = {
@@ -71,19 +73,22 @@ class Aggregate(Operator):
             earlier = deltas.get(group := prefix + encode_key(partial[0]))
             deltas[group] = partial if earlier is None else (partial[0], merge(earlier[1], partial[1]))
         stored, empty, is_total = self._groups.get_many(deltas), self._accumulators.empty, self._step.is_total
+        pacer, decode, finish, output = self._pacer, self._decode, self._finish, self.output
         for group, (key, delta) in deltas.items():
+            if pacer.is_due:
+                pacer.pause()
             before = stored.get(group)
-            old = empty if before is None else self._decode(before)
+            old = empty if before is None else decode(before)
             new = merge(old, delta)
             for slot, candidate, section in removed.get(group, ()):
                 if new[slot] == candidate:
                     new[slot] = self._first_candidate(section, key)
             if (after := None if new == empty else pack(new)) != before or group in ordered:
                 if old[0] > 0 or is_total:
-                    self.output.append(self._finish(key, old, -1))
+                    output.append(finish(key, old, -1))
                 writes[group] = self._update_ordered(key, new, ordered[group]) if group in ordered else after
                 if new[0] > 0 or is_total:
-                    self.output.append(self._finish(key, new, 1))
+                    output.append(finish(key, new, 1))
 
     def group_of(self, row: Row) -> bytes:
         return self._encode_key(self._key_of(row))
@@ -118,24 +123,34 @@ class Aggregate(Operator):
     def _update_values(self, call: Call, changes: Sequence[Change], removed: RemovedCandidates) -> list[Partial]:
         """Return the effect of the values that appear or disappear. The candidates of FIRST that disappear are added to `removed`."""
         section, inputs = self._values[call], picker([self._input.columns.index(one) for one in call.inputs])
-        distinct, encode_key, key_of, prefix = key_getter(call.inputs), self._encode_key, self._key_of, section.prefix
-        encode = (lambda row: pack(distinct(inputs(row)))) if call.distinct else self._accumulators.candidate(call)
-        deltas: dict[bytes, int] = {}
-        origins: dict[bytes, tuple[Row, bytes, bytes]] = {}
-        for row, weight in changes:
-            if None not in inputs(row):
-                group, value = encode_key(key_of(row)), encode(row)
-                entry = prefix + group + value
-                deltas[entry], origins[entry] = deltas.get(entry, 0) + weight, (row, group, value)
-        weights = section.add_weights({entry: delta for entry, delta in deltas.items() if delta})
-        flips = [(origins[entry], sign) for entry, weight in weights.items() if (sign := (weight > 0) - (weight > deltas[entry]))]
+        key_of, prefix = self._key_of, section.prefix
+        changes = [change for change in changes if None not in inputs(change[0])]
+        rows = [row for row, _ in changes]
+        keys = list(map(key_of, rows))
+        groups = pack_all(keys) if self._encode_key is pack else list(map(self._encode_key, keys))
         if call.distinct:
-            return self._distinct[call]([(row, sign) for (row, _, _), sign in flips])
+            values = pack_all(list(map(key_getter(call.inputs), map(inputs, rows))))
+        else:
+            values = list(map(self._accumulators.candidate(call), rows))
+        entries = [prefix + group + value for group, value in zip(groups, values, strict=True)]
+        self._pacer.offer_pause()
+        deltas = _summed(entries, [weight for _, weight in changes])
+        weights = section.add_weights(deltas)
+        self._pacer.offer_pause()
+        # Any row of an entry stands for all of them.
+        indexes = range(len(entries)) if len(deltas) == len(entries) else map(dict(zip(entries, count())).__getitem__, deltas)
+        signs = [(weight > 0) - (weight > delta) for weight, delta in zip(weights.values(), deltas.values(), strict=True)]
+        flips = zip(indexes, signs, strict=True)
+        if call.distinct:
+            return self._distinct[call]([(rows[index], sign) for index, sign in flips if sign])
         slot = self._accumulators.slots[call]
         partials: dict[bytes, tuple[Row, list[Any]]] = {}
-        for (row, group, value), sign in flips:
+        for index, sign in flips:
+            if not sign:
+                continue
+            group, value = groups[index], values[index]
             if group not in partials:
-                partials[group] = key_of(row), self._accumulators.empty.copy()
+                partials[group] = keys[index], self._accumulators.empty.copy()
             if sign > 0:
                 state = partials[group][1]
                 state[slot] = least(state[slot], value)
@@ -146,6 +161,16 @@ class Aggregate(Operator):
     def _first_candidate(self, section: Section, key: Row) -> bytes | None:
         prefix = section.prefix + self._encode_key(key)
         return next((entry[len(prefix) :] for entry in section.first_positive(prefix, 1)), None)
+
+
+def _summed(entries: list[bytes], weights: list[int]) -> dict[bytes, int]:
+    """Add up the weights of each entry, and drop the entries whose weights cancel."""
+    sums = dict(zip(entries, weights, strict=True))
+    if len(sums) < len(entries):
+        sums = dict.fromkeys(sums, 0)
+        for entry, weight in zip(entries, weights, strict=True):
+            sums[entry] += weight
+    return sums if all(sums.values()) else {entry: weight for entry, weight in sums.items() if weight}
 
 
 @final

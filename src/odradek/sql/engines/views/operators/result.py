@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from hashlib import blake2b
+from itertools import compress
+from operator import eq
 from typing import Final, TypeAlias, final
 
-from odradek.sql.engines.views.encoding import Change, consolidator, key_getter, pack, row_decoder, unpack
+from odradek.sql.engines.views.encoding import Change, are_plain, consolidator, key_getter, pack, pack_all, row_decoder, unpack
 from odradek.sql.engines.views.operators.base import PAGE_ROWS, Operator, Resources
 from odradek.sql.engines.views.plan import ResultStep
 from odradek.sql.language.types.sql_types import Row
 
-# Takes the key columns, and the value columns or None for a deletion.
-Publish: TypeAlias = Callable[[Row, Row | None], None]
+# Takes the key columns of some rows, and for each its value columns or None for a deletion.
+Publish: TypeAlias = Callable[[Sequence[Row], Sequence[Row | None]], None]
 
 ONLY_ROW: Final = ("0",)
 
@@ -36,27 +37,74 @@ class KeyedResult(Operator):
             row_decoder(rows.types[self._width :]),
         )
         self._candidates = resources.section(0)
+        self._is_plain = are_plain(rows.types)
+        self._pacer = resources.pacer
 
     def accept(self, side: int, items: list[Change]) -> None:
-        by_key: defaultdict[Row, list[Change]] = defaultdict(list)
-        for row, weight in self._consolidate(items):
-            by_key[self._key_of(row) or ONLY_ROW].append((row[self._width :], weight))
-        if self._is_ordered:
-            for key, changes in by_key.items():
-                values, weight = changes[0] if changes[0][1] > 0 else changes[-1]
-                self._publish(key, values if weight > 0 else None)
+        if not self._is_ordered:
+            self._update_candidates(self._consolidate(items))
             return
-        keys = {self._candidates.prefix + pack(key): key for key in by_key}
-        stored = self._candidates.get_many(keys)
-        for entry, key in keys.items():
-            weights: dict[bytes, int] = unpack(stored[entry]) if entry in stored else {}
-            old = _newest(weights)
-            for values, weight in by_key[key]:
-                if total := weights.pop(data := pack(values), 0) + weight:
-                    weights[data] = total
-            self._candidates.writes[entry] = pack(weights) if weights else None
-            if (new := _newest(weights)) != old:
-                self._publish(key, None if new is None else self._decode(new))
+        shown = self._replacements(items)
+        if shown is None:
+            shown = self._last_rows(self._consolidate(items))
+        width = self._width
+        self._publish(list(shown), [None if row is None else row[width:] for row in shown.values()])
+
+    def _replacements(self, changes: list[Change]) -> dict[Row, Row | None] | None:
+        """Return the new row of each changed key, if no key has more than one insertion and one removal. They need no consolidation."""
+        key_of = self._key_of
+        shown: dict[Row, Row | None] = {}
+        removed: dict[Row, Row] = {}
+        for row, weight in changes:
+            key = key_of(row) or ONLY_ROW
+            if weight == 1 and shown.get(key) is None:
+                shown[key] = row
+            elif weight == -1 and key not in removed:
+                removed[key] = row
+                shown.setdefault(key)
+            else:
+                return None
+        old_rows, new_rows = list(removed.values()), list(map(shown.__getitem__, removed))
+        are_same = map(eq, old_rows, new_rows) if self._is_plain else map(eq, pack_all(old_rows), pack_all(new_rows))
+        for key in compress(removed, are_same):
+            del shown[key]
+        return shown
+
+    def _last_rows(self, changes: list[Change]) -> dict[Row, Row | None]:
+        """After consolidation, a key has at most its old row and its new one."""
+        shown: dict[Row, Row | None] = {}
+        for row, weight in changes:
+            key = self._key_of(row) or ONLY_ROW
+            if weight > 0:
+                shown[key] = row
+            else:
+                shown.setdefault(key)
+        return shown
+
+    def _update_candidates(self, changes: list[Change]) -> None:
+        prefix, writes, key_of, width = self._candidates.prefix, self._candidates.writes, self._key_of, self._width
+        keys = [key_of(row) or ONLY_ROW for row, _ in changes]
+        entries = [prefix + data for data in pack_all(keys)]
+        key_by_entry = dict(zip(entries, keys, strict=True))
+        stored = self._candidates.get_many(key_by_entry)
+        self._pacer.offer_pause()
+        candidates: dict[bytes, dict[bytes, int]] = dict(zip(stored, map(unpack, stored.values()), strict=True))
+        shown = dict(zip(candidates, map(_newest, candidates.values()), strict=True))
+        for entry, data, (_, weight) in zip(entries, pack_all([row[width:] for row, _ in changes]), changes, strict=True):
+            weights = candidates.get(entry)
+            if weights is None:
+                candidates[entry] = {data: weight}
+            elif total := weights.pop(data, 0) + weight:
+                weights[data] = total
+        self._pacer.offer_pause()
+        changed_keys, rows = [], []
+        for entry, key in key_by_entry.items():
+            weights = candidates[entry]
+            writes[entry] = pack(weights) if weights else None
+            if (new := _newest(weights)) != shown.get(entry):
+                changed_keys.append(key)
+                rows.append(None if new is None else self._decode(new))
+        self._publish(changed_keys, rows)
 
 
 def _newest(weights: dict[bytes, int]) -> bytes | None:
@@ -75,20 +123,34 @@ class KeylessResult(Operator):
         self._publish = publish
         self._consolidate, self._decode = consolidator(step.inputs[0].types), row_decoder(step.inputs[0].types)
         self._weights = resources.section(0)
+        self._pacer = resources.pacer
 
     def accept(self, side: int, items: list[Change]) -> None:
-        prefix, packed = self._weights.prefix, [(pack(row), weight) for row, weight in self._consolidate(items)]
-        changes = {prefix + row_digest(data): (data, weight) for data, weight in packed}
-        totals = self._weights.add_weights({entry: weight for entry, (_, weight) in changes.items()})
-        for entry, (data, weight) in changes.items():
-            self.jobs.append((entry[len(prefix) :].hex(), data, max(totals[entry] - weight, 0), max(totals[entry], 0)))
+        """Only a row that gains or loses several copies needs a job."""
+        prefix, changes = self._weights.prefix, self._consolidate(items)
+        packed_rows = pack_all([row for row, _ in changes])
+        digests = list(map(row_digest, packed_rows))
+        totals = self._weights.add_weights({prefix + digest: weight for digest, (_, weight) in zip(digests, changes, strict=True)})
+        self._pacer.offer_pause()
+        keys: list[Row] = []
+        rows: list[Row | None] = []
+        for digest, data, (_, weight), total in zip(digests, packed_rows, changes, totals.values(), strict=True):
+            if weight == 1 and total > 0:
+                keys.append((f"{digest.hex()}-{total - 1}",))
+                rows.append(self._decode(data))
+            elif weight == -1 and total >= 0:
+                keys.append((f"{digest.hex()}-{total}",))
+                rows.append(None)
+            else:
+                self.jobs.append((digest.hex(), data, max(total - weight, 0), max(total, 0)))
+        self._publish(keys, rows)
 
     def work(self, job: tuple[str, bytes, int, int]) -> int:
         digest, data, shown, wanted = job
         reached = max(shown - PAGE_ROWS, min(wanted, shown + PAGE_ROWS))
         row = self._decode(data) if wanted > shown else None
-        for number in range(min(shown, reached), max(shown, reached)):
-            self._publish((f"{digest}-{number}",), row)
+        keys = [(f"{digest}-{number}",) for number in range(min(shown, reached), max(shown, reached))]
+        self._publish(keys, [row] * len(keys))
         if reached != wanted:
             self.jobs.appendleft((digest, data, reached, wanted))
         return abs(reached - shown)

@@ -90,7 +90,6 @@ def add_visible(step: TopStep, weights: Mapping[bytes, int], visible: _Visible) 
     return END
 
 
-@final
 class TopRows(_Top):
     """ROW_NUMBER and LIMIT."""
 

@@ -5,12 +5,12 @@ The steps may take any number of Kafka transactions to reach a point. Its whole 
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any, Final, final
 
 from odradek.changes.commits.items import Boundary, Events
 from odradek.changes.commits.sequencer import LogStart, Sequencer
-from odradek.sql.engines.views.encoding import END, pack, row_decoder, typed_decoder, unpack
+from odradek.sql.engines.views.encoding import END, pack, pack_all, row_decoder, typed_decoder, unpack
 from odradek.sql.engines.views.exchange import View
 from odradek.sql.engines.views.operators.result import Publish
 from odradek.sql.engines.views.plan import ReadStep, TransactionLog
@@ -83,8 +83,8 @@ class Gate:
         self._is_at_point = batch.ends_at_point or (self._is_at_point and not batch.items)
         return batch.items
 
-    def hold(self, key: Row, values: Row | None) -> None:
-        self._held[pack(key)] = key, values
+    def hold(self, keys: Sequence[Row], rows: Sequence[Row | None]) -> None:
+        self._held.update(zip(pack_all(keys), zip(keys, rows, strict=True), strict=True))
 
     def on_idle(self) -> None:
         """Call this when the steps have processed all their input."""
@@ -94,8 +94,7 @@ class Gate:
         if self._has_stored:
             self.is_releasing = self._context.commit_requested = True
             return
-        for key, values in self._held.values():
-            self._publish(key, values)
+        self._publish([key for key, _ in self._held.values()], [values for _, values in self._held.values()])
         self._held = {}
 
     def flush(self) -> bool:
@@ -116,9 +115,10 @@ class Gate:
     def _release(self) -> Iterator[bool]:
         stored, size_bytes = self._stored, 0
         while page := stored.synced().scan(stored.prefix, stored.prefix + END, _PAGE_ROWS):
+            keys = [self._decode_key(entry[len(stored.prefix) :]) for entry, _ in page]
+            self._publish(keys, [self._decode_values(data) if data else None for _, data in page])
             for entry, data in page:
                 stored.writes[entry] = None
-                self._publish(self._decode_key(entry[len(stored.prefix) :]), self._decode_values(data) if data else None)
                 size_bytes += _ROW_OVERHEAD_BYTES + len(entry) + len(data)
             if size_bytes >= STEP_BYTES:
                 size_bytes = 0
