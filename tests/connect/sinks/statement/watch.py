@@ -131,7 +131,10 @@ class Watch:
 def _is_running(status):
     """A table that is recreated and then renamed can leave a copy under its first name. That excuses no other copy."""
     reports = {f"{table['relation']}: {table['problem']}." for table in status.get("tables", ()) if table["phase"] == "dropped"}
-    return status.get("phase") == "streaming" and status["problem"] in ("", *reports)
+    other_problems = status.get("problem", "").removesuffix(f"In all, {len(reports)} tables have problems.")
+    for report in reports:
+        other_problems = other_problems.replace(report, "")
+    return status.get("phase") == "streaming" and not other_problems.strip()
 
 
 def _lasting_problem(table):
