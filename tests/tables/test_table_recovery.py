@@ -15,9 +15,9 @@ from odradek.tables.file_compaction import FileCompaction
 from odradek.tables.iceberg_table import IcebergTable, OffsetsMoved
 from odradek.tables.log_position import LogPosition
 from odradek.tables.maintenance import Maintenance
-from odradek.tables.orphan_files import UNSHARED_PROPERTY, delete_orphans
+from odradek.tables.orphan_files import delete_orphans
 from odradek.tables.purge import REQUEST_PROPERTY, RESULT_PROPERTY
-from odradek.tables.second_names import SecondNameSearch
+from odradek.tables.second_names import UNSHARED_PROPERTY, SecondNameSearch
 from odradek.tables.snapshot_expiry import MIN_COUNT_PROPERTY, SnapshotExpiry
 from tests.tables.test_iceberg_table import ids, next_offsets, rows
 from tests.tables.test_maintenance import FUTURE_MS, add
@@ -185,15 +185,59 @@ def test_snapshots_expire_only_once_the_second_name_is_gone(table, caplog):
     assert loaded(table).snapshot_by_id(twin.current_snapshot().snapshot_id) is None
 
 
-def test_snapshots_expire_in_a_catalog_that_cannot_be_searched(table, monkeypatch):
-    monkeypatch.setattr(table_location, "TABLES_MAX", 0)
+@pytest.mark.parametrize("obstacle", ["too many tables", "an unreadable table"])
+def test_expiry_in_a_catalog_that_cannot_be_searched_spares_the_files_of_a_second_name(table, monkeypatch, caplog, obstacle):
+    catalog, namespace = table.table.catalog, table.table.name()[0]
+    if obstacle == "too many tables":
+        monkeypatch.setattr(table_location, "TABLES_MAX", 1)
+    else:
+        unreadable = catalog.create_table((namespace, "another"), table.table.schema())
+        Path(unreadable.metadata_location.removeprefix("file:")).unlink()
     table.table.transaction().set_properties({MIN_COUNT_PROPERTY: "1"}).commit_transaction()
-    old_id = table.table.current_snapshot().snapshot_id
+    twin = catalog.register_table((namespace, "twin"), table.table.metadata_location)
     add(table, [2])
+    before = files(table)
 
     Maintenance().run_if_due(loaded(table), FUTURE_MS)
 
-    assert loaded(table).snapshot_by_id(old_id) is None
+    assert before <= files(table)
+    assert twin.scan().to_arrow().num_rows == 2
+    assert loaded(table).snapshot_by_id(twin.current_snapshot().snapshot_id) is None
+    (warning,) = [record for record in caplog.records if record.levelname == "WARNING"]
+    assert f"{UNSHARED_PROPERTY}=true" in warning.reason
+
+
+def test_files_of_expired_snapshots_are_deleted_once_the_table_is_declared_unshared(table, monkeypatch):
+    monkeypatch.setattr(table_location, "TABLES_MAX", 0)
+    table.table.transaction().set_properties({MIN_COUNT_PROPERTY: "1"}).commit_transaction()
+    manifest_list = Path(table.table.current_snapshot().manifest_list.removeprefix("file:"))
+    add(table, [2])
+    SnapshotExpiry().run(loaded(table), FUTURE_MS)
+    assert manifest_list.exists()
+
+    loaded(table).transaction().set_properties({UNSHARED_PROPERTY: "true"}).commit_transaction()
+    clean(table)
+
+    assert not manifest_list.exists()
+    assert ids(table) == [0, 1, 2]
+
+
+def test_snapshots_of_another_engine_stay_until_expiry_may_delete_their_files(table, monkeypatch, caplog):
+    monkeypatch.setattr(table_location, "TABLES_MAX", 0)
+    table.table.transaction().set_properties({MIN_COUNT_PROPERTY: "1"}).commit_transaction()
+    loaded(table).delete("value.id = 0")
+    foreign = loaded(table).current_snapshot()
+    manifest_list = Path(foreign.manifest_list.removeprefix("file:"))
+    add(table, [2])
+
+    Maintenance().run_if_due(loaded(table), FUTURE_MS)
+    assert loaded(table).snapshot_by_id(foreign.snapshot_id) == foreign
+    assert "table snapshots were not expired" in caplog.messages
+
+    loaded(table).transaction().set_properties({UNSHARED_PROPERTY: "true"}).commit_transaction()
+    SnapshotExpiry().run(loaded(table), FUTURE_MS)
+    assert loaded(table).snapshot_by_id(foreign.snapshot_id) is None
+    assert not manifest_list.exists()
 
 
 def test_search_for_a_second_name_reloads_known_tables_in_turn(table, monkeypatch):

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final, final
 
+from pyiceberg.io.pyarrow import PyArrowFileIO
 from pyiceberg.partitioning import PartitionKey
 from pyiceberg.table import Table, TableProperties
 from pyiceberg.table.locations import LocationProvider, load_location_provider
 from pyiceberg.typedef import Properties
+
+from odradek.tables.durable_file_io import DurableFileIO
 
 _PROVIDER: Final = TableProperties.WRITE_PY_LOCATION_PROVIDER_IMPL
 _PREFIX: Final = "odradek.file-name-prefix"
@@ -26,6 +30,22 @@ def naming_properties(table: Table) -> dict[str, str]:
 
 def locations(table: Table) -> PrefixedLocations:
     return PrefixedLocations(table.location(), table.properties | naming_properties(table))
+
+
+def listable_io(table: Table) -> PyArrowFileIO | None:
+    """`FileIO` cannot list files, so this returns None unless the table uses Arrow's file systems."""
+    io = table.io.arrow if isinstance(table.io, DurableFileIO) else table.io
+    return io if isinstance(io, PyArrowFileIO) else None
+
+
+def cleanup_can_find(table: Table, paths: Iterable[str]) -> bool:
+    """Whether `orphan_files` would recognize all these files once no snapshot references them."""
+    if listable_io(table) is None:
+        return False
+    provider = locations(table)
+    roots = (f"{provider.data_path}/", f"{provider.metadata_path}/")
+    prefix = name_prefix(table)
+    return all(path.startswith(roots) and prefix in path.rpartition("/")[2] for path in paths)
 
 
 @final

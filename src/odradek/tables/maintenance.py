@@ -93,7 +93,7 @@ class Maintenance:
             is_unfinished = delete_orphans(table, self._expiry, now_ms - age_ms)
         except FilesMayBeShared as error:
             log.warning(
-                "the files of failed commits were not deleted",
+                "the files of failed commits or expired snapshots were not deleted",
                 extra={"table": ".".join(table.name()), "reason": str(error), "help": _SHARED_FILES_HELP},
             )
             return False

@@ -13,26 +13,22 @@ from typing import Final
 
 from pyarrow import fs
 from pyiceberg.exceptions import ValidationError
-from pyiceberg.io.pyarrow import PyArrowFileIO
 from pyiceberg.serializers import FromInputFile
 from pyiceberg.table import Table, TableProperties
 from pyiceberg.utils.properties import property_as_bool
 
 from odradek.tables.data_files import delete_files
-from odradek.tables.durable_file_io import DurableFileIO
-from odradek.tables.file_names import locations, name_prefix
-from odradek.tables.second_names import FilesMayBeShared
+from odradek.tables.file_names import listable_io, locations, name_prefix
+from odradek.tables.second_names import UNSEARCHABLE_REASON, FilesMayBeShared, is_declared_unshared
 from odradek.tables.snapshot_expiry import SnapshotExpiry
 from odradek.tables.snapshots import FileChanges, commit_snapshot
-from odradek.tables.table_location import TABLES_MAX, tables_sharing_location
+from odradek.tables.table_location import tables_sharing_location
 from odradek.tables.table_positions import offsets_summary
 
 log = logging.getLogger("odradek.tables")
 
 # The sequence number of the latest cleanup's snapshot.
 CLEANUP_PROPERTY: Final = "odradek.orphan-files.sequence-number"
-# The owner's statement that the table has no second name, for a catalog that cannot be searched.
-UNSHARED_PROPERTY: Final = "odradek.orphan-files.unshared"
 # The most that one run deletes.
 FILES_MAX: Final = 200
 _METADATA_NAME: Final = re.compile(r"\d+-[0-9a-f-]+(\.gz)?\.metadata\.json")
@@ -74,11 +70,8 @@ def _find(table: Table, expiry: SnapshotExpiry, written_before_ms: int) -> list[
         return []
     if others is not None:
         raise FilesMayBeShared("unreferenced files remain, because the table has a second name in the catalog")
-    if not property_as_bool(table.properties, UNSHARED_PROPERTY, False):
-        raise FilesMayBeShared(
-            f"unreferenced files remain, because the catalog has over {TABLES_MAX} tables or an unreadable one; "
-            f"if the table has no second name, set its property {UNSHARED_PROPERTY}=true"
-        )
+    if not is_declared_unshared(table):
+        raise FilesMayBeShared(f"unreferenced files remain, because {UNSEARCHABLE_REASON}")
     return written[:FILES_MAX]
 
 
@@ -96,9 +89,10 @@ def _is_own_metadata(table: Table, path: str) -> bool:
 
 
 def _list_files(table: Table, written_before_ms: int) -> Iterator[str]:
-    """`FileIO` cannot list files, so this finds none unless the table uses Arrow's file systems."""
-    io, provider = table.io.arrow if isinstance(table.io, DurableFileIO) else table.io, locations(table)
-    for root in {provider.data_path, provider.metadata_path} if isinstance(io, PyArrowFileIO) else ():
+    io, provider = listable_io(table), locations(table)
+    if io is None:
+        return
+    for root in {provider.data_path, provider.metadata_path}:
         scheme, netloc, path = io.parse_location(root, io.properties)
         for file in io.fs_by_scheme(scheme, netloc).get_file_info(fs.FileSelector(path, allow_not_found=True, recursive=True)):
             if file.is_file and file.mtime_ns // 1_000_000 < written_before_ms:

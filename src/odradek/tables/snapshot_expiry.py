@@ -2,6 +2,9 @@
 
 Nothing expires unless the table has one of the `history.expire` properties. Files are deleted after the commit, and only if no snapshot of
 the committed metadata references them. A crash in between leaves orphan files, never a broken table.
+
+A second name of the table may still need those files. If the catalog cannot be searched for one, the snapshots expire so that the metadata
+stays small, but their files are left to `orphan_files`, which warns until the owner declares that there is no second name.
 """
 
 from __future__ import annotations
@@ -19,7 +22,8 @@ from pyiceberg.table.update import RemoveSnapshotRefUpdate, RemoveSnapshotsUpdat
 from pyiceberg.utils.properties import property_as_bool, property_as_int
 
 from odradek.tables.data_files import delete_files
-from odradek.tables.second_names import FilesMayBeShared, SecondNameSearch
+from odradek.tables.file_names import cleanup_can_find
+from odradek.tables.second_names import UNSEARCHABLE_REASON, FilesMayBeShared, SecondNameSearch, is_declared_unshared
 from odradek.tables.snapshots import commit_updates
 
 MAX_AGE_PROPERTY: Final = "history.expire.max-snapshot-age-ms"
@@ -89,9 +93,12 @@ class SnapshotExpiry:
         if not refs and not snapshots:
             return False
         # The snapshots stay too, because no later cleanup or purge would find the files that other engines wrote for them.
-        # In a catalog that cannot be searched, the configured retention applies, because the metadata would otherwise grow forever.
-        if self._search.has_second_name(table):
+        has_second_name = self._search.has_second_name(table)
+        if has_second_name:
             raise FilesMayBeShared("old snapshots remain, because the table has a second name in the catalog")
+        may_delete = has_second_name is False or is_declared_unshared(table)
+        if not may_delete and not cleanup_can_find(table, self._freed_by(table, snapshots)):
+            raise FilesMayBeShared(f"old snapshots remain, because {UNSEARCHABLE_REASON}")
         candidates = self._reachable(table, snapshots) | {one.statistics_path for one in table.metadata.statistics}
         updates = [RemoveSnapshotRefUpdate(ref_name=name) for name in refs]
         if ids := [one.snapshot_id for one in snapshots]:
@@ -104,7 +111,8 @@ class SnapshotExpiry:
         # Files that were imported from elsewhere may belong to other tables too.
         roots = (table.location(), table.properties.get("write.data.path"), table.properties.get("write.metadata.path"))
         own = tuple(f"{root.rstrip('/')}/" for root in roots if root)
-        delete_files(table, (path for path in candidates - needed if path.startswith(own)))
+        if may_delete:
+            delete_files(table, (path for path in candidates - needed if path.startswith(own)))
         return len(due) > len(snapshots)
 
     def preload(self, table: Table) -> bool:
@@ -119,6 +127,13 @@ class SnapshotExpiry:
         self._manifests = {path: paths for path, paths in self._manifests.items() if path in needed}
         self._files = {path: paths for path, paths in self._files.items() if path in needed}
         return needed
+
+    def _freed_by(self, table: Table, snapshots: Sequence[Snapshot]) -> set[str]:
+        """The paths that only these snapshots reference."""
+        ids = {snapshot.snapshot_id for snapshot in snapshots}
+        statistics = {file.statistics_path for file in table.metadata.statistics if file.snapshot_id in ids}
+        retained = [snapshot for snapshot in table.snapshots() if snapshot.snapshot_id not in ids]
+        return statistics | (self._reachable(table, snapshots) - self._reachable(table, retained))
 
     def _reachable(self, table: Table, snapshots: Iterable[Snapshot]) -> set[str]:
         lists: set[str] = set()
