@@ -1,8 +1,9 @@
-"""Materialized views compared with warm Flink SQL: changes per CPU second, and peak memory.
+"""Materialized views compared with warm Flink SQL, exactly once, from Kafka to Kafka: records per CPU second, delay and peak memory.
 
-    python -m benchmarks.views [--jobs aggregate join top] [--seconds 60] [--quick]
+    python -m benchmarks.views [--loads totals visitors steady-100 ...] [--quick]
 
-It prints a Markdown table after about five minutes. Run it in a compiled checkout (`make compile`). The first run downloads Flink.
+It prints Markdown tables after about twelve minutes. Run it in a compiled checkout (`make compile`). The first run downloads Flink.
+Both engines get the same records in the same rounds, and a round ends only when the committed output equals DuckDB's result.
 """
 
 from __future__ import annotations
@@ -12,59 +13,171 @@ import statistics
 import subprocess
 import sys
 import time
-from collections.abc import Mapping
-from typing import Final
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager
+from functools import partial
+from typing import Final, NamedTuple, TypeAlias
 
+from benchmarks.brokers.candidates import Broker
 from benchmarks.brokers.odradek_install import NotMeasurable
 from benchmarks.report import machine
-from benchmarks.streams import Result, node_with_input
+from benchmarks.streams import node_with_input, working_cpu_s
+from benchmarks.topics import delete_topics
+from benchmarks.view_jobs import clicks, workload
 from benchmarks.view_jobs.engines import flink_job, flink_jvm, peak_mib, view
-from benchmarks.view_jobs.workload import JOBS, Workload, workload
+from benchmarks.view_jobs.job import Job
+from odradek.client.blocking import Admin
 
-ORDER_COUNT: Final = 100_000
-QUICK_ORDER_COUNT: Final = 2_000
 TIMED_ROUNDS: Final = 3
+LARGE_FACTOR: Final = 10
+# The JVM runs these loads once before any measurement. Between them, they use Flink's source, JSON, RocksDB and sink.
+WARM_UP_LOADS: Final = ("visitors", "latest")
+# If one of several servers uses less of their CPU time, they have not shared the view.
+SERVER_SHARE_MIN: Final = 0.25
 
 
-def measure(load: Workload, process_id: int, order_count: int, seconds: float) -> Result:
-    """Load the tables, and change them in rounds until the time is over. Only the last rounds count."""
-    end_s, rates = time.monotonic() + seconds, list[float]()
-    load.grow(order_count, process_id)
-    while len(rates) < TIMED_ROUNDS or time.monotonic() < end_s:
-        rates.append(1 / load.change(order_count, process_id))
-    print(f"{load.prefix}rounds:", *(f"{rate:,.0f}" for rate in rates), file=sys.stderr)
-    return Result(statistics.median(rates[-TIMED_ROUNDS:]), peak_mib(process_id))
+class Sizes(NamedTuple):
+    """The counts are those of one round."""
+
+    click_count: int
+    order_count: int
+    steady_clicks_per_s: int
+    steady_s: float
 
 
-def table(views: Mapping[str, Result], flink: Mapping[str, Result]) -> str:
-    """Flink's memory is that of its first job, because later ones add what earlier ones have left in the JVM."""
-    flink_mib = min(one.peak_mib for one in flink.values())
-    lines = ["| Query | View, changes per CPU second | Flink SQL | Ratio | View, peak MiB | Flink SQL | Ratio |", f"|---|{'--:|' * 6}"]
-    for name, ours in views.items():
-        pairs = (ours.records_per_cpu_s, flink[name].records_per_cpu_s), (ours.peak_mib, flink_mib)
-        lines.append(f"| {JOBS[name].title} |" + "".join(f" {one:,.0f} | {other:,.0f} | {one / other:.2f}× |" for one, other in pairs))
+FULL: Final = Sizes(click_count=200_000, order_count=100_000, steady_clicks_per_s=5_000, steady_s=10)
+QUICK: Final = Sizes(click_count=2_000, order_count=1_000, steady_clicks_per_s=500, steady_s=2)
+
+
+class Result(NamedTuple):
+    """`rates` has the records per CPU second of each timed round."""
+
+    rates: Sequence[float]
+    peak_mib: float
+    delays_s: Sequence[float] = ()
+
+    @property
+    def rate(self) -> float:
+        return statistics.median(self.rates)
+
+
+# Starts a job with a topic prefix, and yields the engine's process ids.
+Engine: TypeAlias = Callable[[Job, str], AbstractContextManager[list[int]]]
+
+
+class Run(NamedTuple):
+    broker: Broker
+    engine: Engine
+    job: Job
+    prefix: str
+    sizes: Sizes
+
+
+def click_backlogs(run: Run, round_count: int = TIMED_ROUNDS, factor: int = 1) -> Result:
+    """The first backlog is not timed, because it includes the start of the job."""
+    with clicks.clicks(run.broker, run.job, run.prefix) as load, run.engine(run.job, run.prefix) as process_ids:
+        load.append(run.sizes.click_count, process_ids)
+        starts_s = list(map(working_cpu_s, process_ids))
+        rates = [1 / load.append(factor * run.sizes.click_count, process_ids) for _ in range(round_count)]
+        used_s = [working_cpu_s(process_id) - start_s for process_id, start_s in zip(process_ids, starts_s, strict=True)]
+        if min(used_s) < SERVER_SHARE_MIN * sum(used_s):
+            raise NotMeasurable(f"the servers of {run.prefix}result have not shared the work; their CPU seconds are {used_s}")
+        return Result(rates, sum(map(peak_mib, process_ids)))
+
+
+def steady_clicks(run: Run) -> Result:
+    """A backlog and a short steady period come first, and are not timed."""
+    sizes = run.sizes
+    with clicks.clicks(run.broker, run.job, run.prefix) as load, run.engine(run.job, run.prefix) as process_ids:
+        load.append(sizes.click_count, process_ids)
+        load.stream(sizes.steady_clicks_per_s, sizes.steady_s / 4, process_ids)
+        steady = load.stream(sizes.steady_clicks_per_s, sizes.steady_s, process_ids)
+        return Result([1 / steady.cpu_s_per_click], sum(map(peak_mib, process_ids)), steady.delays_s)
+
+
+def order_changes(run: Run) -> Result:
+    """The load of the tables is not timed."""
+    order_count = run.sizes.order_count
+    with workload.workload(run.broker, run.job, run.prefix) as load, run.engine(run.job, run.prefix) as process_ids:
+        load.grow(order_count, process_ids)
+        rates = [1 / load.change(order_count, process_ids) for _ in range(TIMED_ROUNDS)]
+        return Result(rates, sum(map(peak_mib, process_ids)))
+
+
+class Load(NamedTuple):
+    job: Job
+    measure: Callable[[Run], Result]
+
+
+_VISITORS: Final = clicks.JOBS["visitors"]
+LOADS: Final = {
+    **{name: Load(job, click_backlogs) for name, job in clicks.JOBS.items()},
+    "large": Load(_VISITORS._replace(title="Visitors, ten times the backlog"), partial(click_backlogs, round_count=1, factor=LARGE_FACTOR)),
+    "two-servers": Load(_VISITORS._replace(title="Visitors, two servers", server_count=2, result_partition_count=2), click_backlogs),
+    "steady-100": Load(_VISITORS._replace(title="Visitors, steady, commits every 100 ms", commit_interval_ms=100), steady_clicks),
+    "steady-1000": Load(_VISITORS._replace(title="Visitors, steady, commits every second", commit_interval_ms=1_000), steady_clicks),
+    **{name: Load(job._replace(title=f"Changing orders: {job.title.lower()}"), order_changes) for name, job in workload.JOBS.items()},
+}
+
+
+def measure(broker: Broker, engine: Engine, name: str, label: str, sizes: Sizes) -> Result:
+    """Run one load on one engine, and delete its topics."""
+    load, prefix, start_s = LOADS[name], f"{label}-{name}-", time.monotonic()
+    result = load.measure(Run(broker, engine, load.job, prefix, sizes))
+    with Admin(broker.address) as admin:
+        delete_topics(broker, [topic for topic in admin.describe_topics(None).topics if prefix in topic])
+    rates = " ".join(f"{rate:,.0f}" for rate in result.rates)
+    print(f"{name}, {label}: {rates} per CPU second ({time.monotonic() - start_s:.0f} s)", file=sys.stderr)
+    return result
+
+
+def report(results: Mapping[str, tuple[Result, Result]], flink_mib: float) -> str:
+    """Each pair has the view's result, and then Flink's."""
+    lines = ["| Load | View, records per CPU second | Flink SQL | Ratio | View, peak MiB |", f"|---|{'--:|' * 4}"]
+    delay_lines = []
+    ratios = []
+    for name, (ours, flink) in results.items():
+        title = LOADS[name].job.title
+        ratios.append(ours.rate / flink.rate)
+        lines.append(f"| {title} | {ours.rate:,.0f} | {flink.rate:,.0f} | {ratios[-1]:.2f} | {ours.peak_mib:,.0f} |")
+        if ours.delays_s:
+            delay_lines.append(f"| {title} | {_delay_cells(ours)} | {_delay_cells(flink)} |")
+    lines += ["", f"The median ratio of these {len(ratios)} loads is {statistics.median(ratios):.2f}."]
+    lines.append(f"Flink's JVM peaked at {flink_mib:,.0f} MiB in its first job.")
+    if delay_lines:
+        lines += ["", "| Delay in ms | View, median | p99 | Flink SQL, median | p99 |", f"|---|{'--:|' * 4}", *delay_lines]
     return "\n".join(lines)
+
+
+def _delay_cells(result: Result) -> str:
+    percentiles = statistics.quantiles(result.delays_s, n=100, method="inclusive")
+    return f"{1_000 * percentiles[49]:,.0f} | {1_000 * percentiles[98]:,.0f}"
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="benchmarks.views", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--jobs", nargs="+", choices=JOBS, default=list(JOBS))
-    parser.add_argument("--seconds", type=float, default=60, help="how long Flink runs each job, including its warm-up")
+    parser.add_argument("--loads", nargs="+", choices=LOADS, default=list(LOADS))
     parser.add_argument("--quick", action="store_true", help="a trial with few records, in which Flink is not warm")
     options = parser.parse_args()
-    order_count, seconds = (QUICK_ORDER_COUNT, 0) if options.quick else (ORDER_COUNT, options.seconds)
-    views, flink = {}, {}
+    sizes = QUICK if options.quick else FULL
+    results: dict[str, tuple[Result, Result]] = {}
+    # Later jobs add what earlier ones have left in the JVM, so only the first peak counts.
+    flink_peaks_mib: list[float] = []
     try:
         with node_with_input(order_count=0) as (broker, directory), flink_jvm(directory) as jvm:
-            for name in options.jobs:
-                with workload(broker, JOBS[name], f"view-{name}-") as load, view(broker, directory, load) as process_id:
-                    views[name] = measure(load, process_id, order_count, 0)
-                with workload(broker, JOBS[name], f"flink-{name}-") as load, flink_job(broker, jvm, load) as process_id:
-                    flink[name] = measure(load, process_id, order_count, seconds)
+            views = partial(view, broker, directory)
+            flink = partial(flink_job, broker, jvm)
+            if not options.quick:
+                flink_peaks_mib += [measure(broker, flink, name, "warm-up", sizes).peak_mib for name in WARM_UP_LOADS]
+            for name in dict.fromkeys(options.loads):
+                results[name] = measure(broker, views, name, "view", sizes), measure(broker, flink, name, "flink", sizes)
+                flink_peaks_mib.append(results[name][1].peak_mib)
     except (NotMeasurable, subprocess.CalledProcessError) as reason:
         print(f"error: {reason}", file=sys.stderr)
         return 2
-    print(f"{table(views, flink)}\n\n{machine.description()}; {machine.today()}.")
+    finally:
+        if results:
+            print(f"{report(results, flink_peaks_mib[0])}\n\n{machine.description()}; {machine.today()}.")
     return 0
 
 

@@ -32,11 +32,12 @@ def main() -> int:
             for name, backend in product(options.jobs, options.backends):
                 with (
                     workload(broker, JOBS[name], f"{name}-{backend}-", has_hot_key=True) as load,
-                    view(broker, directory, load, backend) as server,
+                    view(broker, directory, load.job, load.prefix, backend) as servers,
                 ):
+                    (server,) = servers
                     for count in sorted(set(options.rows)):
-                        costs, start_bytes = [load.grow(count, server)], written_bytes(server)
-                        costs += [load.change(options.changes, server, is_hot=one) for one in (False, True)]
+                        costs, start_bytes = [load.grow(count, servers)], written_bytes(server)
+                        costs += [load.change(options.changes, servers, is_hot=one) for one in (False, True)]
                         change_bytes = (written_bytes(server) - start_bytes) / (2 * options.changes)
                         cells = " | ".join(f"{one:,.0f}" for one in (count, *(1e6 * one for one in costs), change_bytes, peak_mib(server)))
                         print(f"| {load.job.title} | {backend} | {cells} |", flush=True)

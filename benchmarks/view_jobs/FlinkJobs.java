@@ -1,14 +1,18 @@
+import java.util.ArrayList;
+import java.util.List;
 import java.util.Scanner;
 import org.apache.flink.configuration.Configuration;
 import org.apache.flink.core.execution.JobClient;
 import org.apache.flink.table.api.TableEnvironment;
 import org.apache.flink.table.api.TableResult;
 
-/** Runs one SQL job after another in an embedded cluster. An input line has a job's statements, and the next line cancels the job. */
+/** Runs one SQL job after another in an embedded cluster. A job takes three input lines: its settings, its statements, and its end. */
 public class FlinkJobs {
-    public static void main(String[] settings) throws Exception {
+    public static void main(String[] sharedSettings) throws Exception {
         Scanner input = new Scanner(System.in);
         while (input.hasNextLine()) {
+            List<String> settings = new ArrayList<>(List.of(sharedSettings));
+            settings.addAll(List.of(input.nextLine().split(";")));
             Configuration configuration = new Configuration();
             for (String setting : settings) {
                 String[] parts = setting.split("=", 2);

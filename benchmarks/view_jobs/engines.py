@@ -6,30 +6,27 @@ import re
 import shutil
 import subprocess
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Final
 
 from benchmarks.brokers.candidates import Broker
 from benchmarks.brokers.odradek_install import NotMeasurable
-from benchmarks.streams import PARTITION_COUNT, program
+from benchmarks.streams import program
 from benchmarks.topics import create_topic
-from benchmarks.view_jobs.workload import TABLES, Workload
+from benchmarks.view_jobs.job import Input, Job
 from examples.run import install
 from odradek.sql import connect
 from tests.support.sql_server import ServerProcess
 
 FLINK_HEAP_MIB: Final = 512
+FLINK_COMMIT_INTERVAL_MS: Final = 1_000
 # Views process changes in batches, so Flink gets its optimizations for that too.
 FLINK_SETTINGS: Final = {
-    "parallelism.default": "1",
     "state.backend.type": "rocksdb",
-    "execution.checkpointing.interval": "1s",
     "execution.checkpointing.incremental": "true",
     "pipeline.object-reuse": "true",
     "table.exec.mini-batch.enabled": "true",
-    "table.exec.mini-batch.allow-latency": "1s",
-    "table.exec.mini-batch.size": "5000",
     "table.exec.sink.upsert-materialize": "NONE",
     "restart-strategy.type": "none",
     **dict.fromkeys(("rest.bind-address", "jobmanager.bind-host", "taskmanager.bind-host"), "127.0.0.1"),
@@ -46,16 +43,24 @@ def written_bytes(process_id: int) -> int:
 
 
 @contextmanager
-def view(broker: Broker, directory: Path, load: Workload, backend: str = "sqlite") -> Iterator[int]:
-    """Yield the process id of a new server with default settings."""
-    settings = {"ksql.service.id": load.prefix, "state.backend": backend}
-    with ServerProcess(broker.address, directory / load.prefix, settings) as server, connect(server.url) as sql:
-        for name, columns in TABLES.items():
-            properties = f"KAFKA_TOPIC='{load.prefix}{name}', VALUE_FORMAT='JSON'"
-            sql.execute(f"CREATE TABLE {name} (id BIGINT PRIMARY KEY, {columns}) WITH ({properties})")
-        properties = f"KAFKA_TOPIC='{load.prefix}result', PARTITIONS={PARTITION_COUNT}"
-        sql.execute(f"CREATE MATERIALIZED VIEW job WITH ({properties}) AS {load.job.query}")
-        yield server.process.pid
+def view(broker: Broker, directory: Path, job: Job, prefix: str, backend: str = "sqlite") -> Iterator[list[int]]:
+    """Yield the process ids of new servers, which have default settings unless the job has a commit interval."""
+    settings = {"ksql.service.id": prefix, "state.backend": backend}
+    if job.commit_interval_ms is not None:
+        settings["commit.interval.ms"] = str(job.commit_interval_ms)
+    with ExitStack() as stack:
+        directories = [directory / f"{prefix}{number}" for number in range(job.server_count)]
+        servers = [stack.enter_context(ServerProcess(broker.address, state_directory, settings)) for state_directory in directories]
+        sql = stack.enter_context(connect(servers[0].url))
+        for source in job.inputs:
+            properties = f"KAFKA_TOPIC='{prefix}{source.name}', VALUE_FORMAT='JSON'"
+            if source.is_table:
+                sql.execute(f"CREATE TABLE {source.name} (id BIGINT PRIMARY KEY, {source.columns}) WITH ({properties})")
+            else:
+                sql.execute(f"CREATE STREAM {source.name} ({source.columns}) WITH ({properties})")
+        properties = f"KAFKA_TOPIC='{prefix}result', PARTITIONS={job.result_partition_count}"
+        sql.execute(f"CREATE MATERIALIZED VIEW job WITH ({properties}) AS {job.query}")
+        yield [server.process.pid for server in servers]
 
 
 @contextmanager
@@ -72,24 +77,43 @@ def flink_jvm(directory: Path) -> Iterator[subprocess.Popen[str]]:
 
 
 @contextmanager
-def flink_job(broker: Broker, jvm: subprocess.Popen[str], load: Workload) -> Iterator[int]:
-    def table(name: str, columns: str, options: dict[str, str]) -> str:
-        common = {"connector": "upsert-kafka", "topic": load.prefix + name, "properties.bootstrap.servers": broker.address}
-        listed = ", ".join(
-            f"'{key}' = '{value}'" for key, value in (common | {"key.format": "raw", "value.format": "json"} | options).items()
-        )
-        return f"CREATE TABLE `{name}` ({columns} NOT ENFORCED) WITH ({listed})"
+def flink_job(broker: Broker, jvm: subprocess.Popen[str], job: Job, prefix: str) -> Iterator[list[int]]:
+    """Yield the JVM's process id. Parallel tasks share that JVM, so they need no network."""
 
-    def request(line: str, response: str) -> None:
-        print(line, file=jvm.stdin, flush=True)
+    def table(name: str, columns: str, options: dict[str, str]) -> str:
+        common = {"topic": prefix + name, "properties.bootstrap.servers": broker.address, "value.format": "json"}
+        listed = ", ".join(f"'{key}' = '{value}'" for key, value in (common | options).items())
+        return f"CREATE TABLE `{name}` ({columns}) WITH ({listed})"
+
+    def source_table(source: Input) -> str:
+        reading = {"properties.isolation.level": "read_committed"}
+        if not source.is_table:
+            return table(source.name, source.columns, reading | {"connector": "kafka", "scan.startup.mode": "earliest-offset"})
+        upserts = {"connector": "upsert-kafka", "key.format": "raw", "value.fields-include": "EXCEPT_KEY"}
+        return table(source.name, f"id BIGINT, {source.columns}, PRIMARY KEY (id) NOT ENFORCED", reading | upserts)
+
+    def request(lines: str, response: str) -> None:
+        print(lines, file=jvm.stdin, flush=True)
         if response not in map(str.strip, jvm.stdout or ()):
             raise NotMeasurable(f"Flink exited before the job had {response}")
 
-    reading = {"value.fields-include": "EXCEPT_KEY", "properties.isolation.level": "read_committed"}
-    writing = {"sink.delivery-guarantee": "exactly-once", "sink.transactional-id-prefix": f"{load.prefix}sink"}
-    sources = [table(name, f"id BIGINT, {columns}, PRIMARY KEY (id)", reading) for name, columns in TABLES.items()]
-    sink = table("result", load.job.sink, writing | {"properties.transaction.timeout.ms": "900000"})
-    create_topic(broker, f"{load.prefix}result", PARTITION_COUNT, {"cleanup.policy": "compact"})
-    request(";".join([*sources, sink, f"INSERT INTO `result` {load.job.query}"]), "started")
-    yield jvm.pid
+    writing = {
+        "connector": "upsert-kafka",
+        "key.format": "json" if "," in job.result_key else "raw",
+        "sink.delivery-guarantee": "exactly-once",
+        "sink.transactional-id-prefix": f"{prefix}sink",
+        "properties.transaction.timeout.ms": "900000",
+    }
+    sink = table("result", f"{job.result_columns}, PRIMARY KEY ({job.result_key}) NOT ENFORCED", writing)
+    statements = [*map(source_table, job.inputs), sink, f"INSERT INTO `result` {job.query}"]
+    interval_ms = job.commit_interval_ms or FLINK_COMMIT_INTERVAL_MS
+    settings = [
+        f"parallelism.default={job.server_count}",
+        f"execution.checkpointing.interval={interval_ms}ms",
+        f"table.exec.mini-batch.allow-latency={interval_ms}ms",
+        f"table.exec.mini-batch.size={job.flink_batch_size}",
+    ]
+    create_topic(broker, f"{prefix}result", job.result_partition_count, {"cleanup.policy": "compact"})
+    request(f"{';'.join(settings)}\n{';'.join(statements)}", "started")
+    yield [jvm.pid]
     request("cancel", "stopped")
