@@ -16,6 +16,8 @@ import pytest
 from odradek.cli.commands import COMMANDS
 from odradek.cli.entry import Entry
 from odradek.cli.problems import ExitCode
+from tests.support.certificates import Authority
+from tests.support.node_in_process import NodeInProcess
 from tests.support.shell_line import run_line
 
 # What asks for a broker later, or never.
@@ -117,3 +119,43 @@ def test_command_says_why_there_is_no_broker(
         f"error: cannot reach {closed}: the broker closed the connection\n"
         f"  help: it may require TLS or SASL: check with `odradek doctor -b {closed}`\n",
     ]
+
+
+@pytest.mark.parametrize(
+    ("password", "trusted_ca", "reason"),
+    [("WRONG", "ca.pem", "Invalid username or password"), ("SECRET", "other-ca.pem", "certificate is not accepted")],
+    ids=["wrong password", "untrusted certificate"],
+)
+def test_failed_authentication_does_not_suggest_starting_a_broker(
+    password: str, trusted_ca: str, reason: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    authority = Authority()
+    authority.write(tmp_path / "ca.pem")
+    authority.issue().write(tmp_path / "node.pem")
+    Authority().write(tmp_path / "other-ca.pem")
+    (tmp_path / "client.properties").write_text(
+        f"security.protocol=SASL_SSL\nssl.truststore.location={trusted_ca}\n"
+        f"sasl.mechanism=PLAIN\nsasl.username=admin\nsasl.password={password}\n"
+    )
+    jaas_entry = 'PlainLoginModule required username="admin" password="SECRET" user_admin="SECRET";'
+    settings = {
+        "listeners": "SASL_SSL://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+        "listener.security.protocol.map": "SASL_SSL:SASL_SSL,CONTROLLER:PLAINTEXT",
+        "security.inter.broker.protocol": "SASL_SSL",
+        "ssl.keystore.location": str(tmp_path / "node.pem"),
+        "ssl.truststore.location": str(tmp_path / "ca.pem"),
+        "sasl.enabled.mechanisms": "PLAIN",
+        "sasl.mechanism.inter.broker.protocol": "PLAIN",
+        "listener.name.sasl_ssl.plain.sasl.jaas.config": jaas_entry,
+    }
+
+    with NodeInProcess(settings) as node:
+        assert run_line(f"odradek context add secured -b 127.0.0.1:{node.port} --config client.properties").code == 0
+        result = run_line("odradek topic list")
+
+    error_line, help_line = result.err.splitlines()
+    assert result.code == ExitCode.REFUSED
+    assert reason in error_line
+    assert help_line == "  help: check the context's credentials and CA certificate; `odradek doctor` names the setting to change"

@@ -31,11 +31,15 @@ class NoBrokersAvailable(ClientError):
 
     retriable = True
 
-    def __init__(self, reason_by_address: Mapping[Address, str], *, was_disconnected: bool = False) -> None:
+    def __init__(
+        self, reason_by_address: Mapping[Address, str], *, was_disconnected: bool = False, authentication_failed: bool = False
+    ) -> None:
         super().__init__(", ".join(f"{address} ({reason})" for address, reason in reason_by_address.items()))
         self.reason_by_address = dict(reason_by_address)
         # Whether a peer has accepted the connection and then closed it, as a listener with another security protocol does.
         self.was_disconnected = was_disconnected
+        # Whether a broker has responded, but the credentials or a certificate were rejected.
+        self.authentication_failed = authentication_failed
 
 
 class AuthenticationFailed(ClientError):

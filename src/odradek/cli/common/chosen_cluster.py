@@ -26,6 +26,8 @@ SQL_URL: Final = context_settings.SQL_URL
 ENVIRONMENT: Final = "ODRADEK_CONTEXT"
 # The hint for an unreachable cluster.
 NO_BROKER: Final = "is a broker running there? use -b for another address, or `odradek up` to start one"
+# The hint for a broker that responds, if the authentication fails.
+WRONG_CREDENTIALS: Final = "check the context's credentials and CA certificate; `odradek doctor` names the setting to change"
 
 # The hint for an unknown topic.
 TOPIC_NAMES: Final = "`odradek topic list` shows the topics"
@@ -178,7 +180,9 @@ def failure_of(error: CommandFailed | OdradekError | OSError) -> CommandFailed:
         names = ", ".join(map(str, error.reason_by_address))
         reasons = dict.fromkeys(error.reason_by_address.values())
         help_line = NO_BROKER
-        if error.was_disconnected:
+        if error.authentication_failed:
+            help_line = WRONG_CREDENTIALS
+        elif error.was_disconnected:
             help_line = f"it may require TLS or SASL: check with `odradek doctor -b {names.replace(' ', '')}`"
         return CommandFailed(f"cannot reach {names}: {', '.join(reasons)}", help_line=help_line)
     if isinstance(error, Refused) and error.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:

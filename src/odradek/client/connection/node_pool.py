@@ -31,7 +31,7 @@ from odradek.client.connection.core.address import Address
 from odradek.client.connection.core.cluster import Broker
 from odradek.client.connection.core.failover import DIRECT, Route
 from odradek.client.connection.failover_check import FailoverCheck
-from odradek.client.errors import ClientError, ConnectionLost, CredentialsRejected, NoBrokersAvailable
+from odradek.client.errors import AuthenticationFailed, ClientError, ConnectionLost, CredentialsRejected, NoBrokersAvailable
 from odradek.client.runtime.loop_time import TIMER_S
 
 log = logging.getLogger("odradek.client")
@@ -224,6 +224,7 @@ class NodePool:
         reasons: dict[Address, str] = {}
         rejection: CredentialsRejected | None = None
         was_disconnected = False
+        authentication_failed = False
         opening: dict[Address, asyncio.Future[Connection]] = {}
         while waiting or opening:
             if waiting:
@@ -243,11 +244,13 @@ class NodePool:
                 except ClientError as error:
                     reasons[address] = str(error).removeprefix(f"{address}: ")
                     was_disconnected |= isinstance(error, ConnectionLost) and error.is_by_peer
+                    authentication_failed |= isinstance(error, AuthenticationFailed)
                     if isinstance(error, CredentialsRejected):
                         rejection = error
         raise NoBrokersAvailable(
             {address: reasons.get(address) or self._lateness(address, timeout_s) for address in addresses},
             was_disconnected=was_disconnected,
+            authentication_failed=authentication_failed,
         ) from rejection
 
     async def _to_address(self, address: Address, timeout_s: float) -> Connection:
