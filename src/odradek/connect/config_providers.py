@@ -4,7 +4,10 @@
     config.providers.file.param.allowed.paths=/etc/secrets
 
 A connector receives the resolved value. Stored configurations, REST responses and logs contain the reference: `hidden` substitutes it
-wherever the secret appears. An unresolvable reference is an error in its setting, and is never used as a literal password.
+wherever the secret appears. If a listed provider cannot resolve a reference, that is an error in its setting.
+
+A reference to a provider that `config.providers` does not list stays literal text, as in Apache Kafka. The connector then receives
+`${vault:db:password}` itself as its password.
 """
 
 from __future__ import annotations
