@@ -11,7 +11,7 @@ from msgspec import DecodeError
 
 from odradek.sql.engines.views import compute_task, publisher
 from odradek.sql.engines.views.encoding import unpack
-from odradek.sql.engines.views.operators import standard_sums
+from odradek.sql.engines.views.operators import input_buffers, standard_sums
 from odradek.sql.engines.views.operators.accumulators import Accumulators
 from odradek.sql.engines.views.operators.result import KeyedResult
 from odradek.sql.engines.views.plan import AggregateStep
@@ -109,6 +109,7 @@ def history(query, seed):
 @pytest.mark.parametrize("query", QUERIES)
 def test_each_commit_has_the_same_bytes_on_both_paths(query, monkeypatch):
     monkeypatch.setattr(publisher, "_PAGE_ROWS", 3)
+    monkeypatch.setattr(input_buffers, "PAGE_KEYS", 4)
     first_seed = random_seed()
     for seed in (first_seed, first_seed + 1):
         with row_by_row():
@@ -121,6 +122,7 @@ def test_batches_with_restarts_end_with_the_bytes_of_single_records(query, monke
     seed = random_seed()
     rng = random.Random(seed)
     monkeypatch.setattr(compute_task, "_BUFFERED_KEYS_MAX", rng.choice([3, 1_000]))
+    monkeypatch.setattr(input_buffers, "PAGE_KEYS", rng.choice([1, 4]))
     with row_by_row():
         single = open_view(query, 3, seed)
         records = list(generated_records(rng, single.plan.topics, 120))

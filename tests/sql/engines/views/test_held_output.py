@@ -9,6 +9,7 @@ import pytest
 from odradek.changes.channels import FILL_MARK, REPAIR_HEADER, SUBSTITUTES_HEADER
 from odradek.client import Header
 from odradek.sql.engines.views import held_output
+from odradek.sql.engines.views.operators import input_buffers
 from odradek.sql.engines.views.problems import HELD
 from odradek.streams.runtime.offset_metadata import encode_offset_metadata
 from tests.sampling import random_seed
@@ -110,6 +111,17 @@ def test_oversized_row_takes_back_the_changes_that_came_with_it():
 
     view.send("a", 2, {"T": "fits"})
     assert sorted(view.rows()) == [(0, "small"), (2, "fits")]
+
+
+def test_error_in_a_later_page_takes_back_the_earlier_pages(monkeypatch):
+    monkeypatch.setattr(input_buffers, "PAGE_KEYS", 1)
+    view = StrictView(RATIOS, 1)
+    for key, divisor in ((0, 1), (2, 0), (4, 2)):
+        view.send("a", key, {"X": divisor})
+    assert view.rows() == []
+
+    view.send("a", 2, {"X": 4})
+    assert sorted(view.rows()) == [(0, 100), (2, 25), (4, 50)]
 
 
 def strict_simulation(query, rng):

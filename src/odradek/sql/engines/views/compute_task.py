@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import partial
+from itertools import chain
 from typing import Any, Final, final
 
 from odradek.changes.commits.items import SEQUENCED
@@ -39,6 +40,7 @@ from odradek.sql.engines.views.plan import (
     TableStep,
     TileStep,
     TopStep,
+    ViewPlan,
     WindowStep,
 )
 from odradek.sql.engines.views.problems import PENDING, Problems, note_backlog, note_clocks, waiting_rows
@@ -87,6 +89,7 @@ class ComputeTask:
         self._items = self._size_bytes = self._runs = 0
         self._buffers = {step.number: buffer for step in view.plan.steps if (buffer := input_buffer(step)) is not None}
         self._buffered_keys = self._buffered_bytes = 0
+        self._paged_step = _paged_step(view.plan)
         header, expected = state.section(0, TaskSection.FORMAT), f"{view.plan.fingerprint}/{view.partitions}"
         if (stored := header.synced().get(header.prefix)) is not None:
             _check_format(stored.decode().removesuffix(_NEWER_STATE), expected)
@@ -178,12 +181,6 @@ class ComputeTask:
         has_full_buffers = self._buffered_keys >= _BUFFERED_KEYS_MAX or self._buffered_bytes >= _BUFFERED_BYTES_MAX
         return has_full_buffers or self._items >= _BATCH_ITEMS or self._size_bytes >= _BATCH_BYTES
 
-    def _drain_buffers(self) -> None:
-        self._buffered_keys = self._buffered_bytes = 0
-        for number, buffer in self._buffers.items():
-            if items := buffer.take():
-                self._exchange.inboxes[number][0] += items
-
     def flush(self) -> None:
         gate = self._gate
         if self._is_due:
@@ -223,7 +220,7 @@ class ComputeTask:
     def _run(self) -> None:
         self._items, self._size_bytes, self._is_due = 0, 0, False
         self._runs += 1
-        self._drain_buffers()
+        self._buffered_keys = self._buffered_bytes = 0
         self._context.timestamp = self._context.now_ms()
         if self._gate and self._gate.is_releasing:
             return
@@ -234,15 +231,49 @@ class ComputeTask:
         for step, scheduler in self._schedulers.items():
             if step.uses_clock and may_tick and scheduler.is_idle:
                 scheduler.operator.advance_clock(self._context.timestamp)
-            if isinstance(step, ResultStep):
-                self._exchange.announce_errors()
-                self._held.check()
-            scheduler.run(self._exchange.inboxes.pop(step.number, {}))
-            if changes := scheduler.operator.output:
-                scheduler.operator.output = []
-                self._exchange.emit(step, changes)
+            if step.number in self._buffers:
+                self._drain_buffer(step)
+            self._run_step(step)
         if self._gate and self._is_idle():
             self._gate.on_idle()
+
+    def _drain_buffer(self, step: Step) -> None:
+        inboxes, pages = self._exchange.inboxes, self._buffers[step.number].take()
+        if step is not self._paged_step or step.number in inboxes or not self._is_idle():
+            if items := list(chain.from_iterable(pages)):
+                inboxes[step.number][0] += items
+            return
+        has_published = False
+        for page in pages:
+            inboxes[step.number][0] = page
+            self._run_step(step)
+            self._run_step(self._view.plan.steps[-1])
+            has_published = has_published or not self._held.is_holding
+        # An error holds back the changes of its whole batch.
+        if has_published and self._held.is_holding:
+            self._held.take_back()
+
+    def _run_step(self, step: Step) -> None:
+        scheduler = self._schedulers[step]
+        if isinstance(step, ResultStep):
+            self._exchange.announce_errors()
+            self._held.check()
+        scheduler.run(self._exchange.inboxes.pop(step.number, {}))
+        if changes := scheduler.operator.output:
+            scheduler.operator.output = []
+            self._exchange.emit(step, changes)
+
+
+def _paged_step(plan: ViewPlan) -> Step | None:
+    """Return the step whose buffer can reach the result page by page, because each of its keys has its own row there."""
+    result = plan.steps[-1]
+    assert isinstance(result, ResultStep)
+    flows = result.inputs[0].flows
+    if not (result.is_unique and result.inputs[0].is_local and len(flows) == 1):
+        return None
+    step = flows[0].producer
+    # A group with values can be in several pages, and a retention depends on all keys.
+    return None if isinstance(step, AggregateStep) and (step.retention or not step.is_preaggregated) else step
 
 
 def _check_format(found: str, expected: str) -> None:

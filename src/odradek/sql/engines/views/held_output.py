@@ -81,6 +81,10 @@ class HeldOutput:
         self._is_holding = True
         if self._view.partitions > 1:
             self.doubt()
+        self.take_back()
+
+    def take_back(self) -> None:
+        """Hold the changes that the worker has not taken yet."""
         output = self._context.output
         if output:
             output[:] = [record for record in output if record[0] != self._topic]
@@ -99,6 +103,10 @@ class HeldOutput:
             self._held.writes[self._held.prefix + pack(key)] = None
         self.note_unsent((key,))
         return False
+
+    @property
+    def is_holding(self) -> bool:
+        return self._is_holding
 
     @property
     def is_clear(self) -> bool:

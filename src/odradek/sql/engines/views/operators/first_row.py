@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import final
 
-from odradek.sql.engines.views.encoding import END, Change, pack, pack_all, tail_of, with_tail
+from odradek.sql.engines.views.encoding import END, Change, pack, tail_of, with_tail
 from odradek.sql.engines.views.operators.base import Resources
 from odradek.sql.engines.views.operators.input_buffers import FirstRowsBuffer
 from odradek.sql.engines.views.operators.top import TopRows
@@ -29,13 +29,12 @@ class FirstRow(TopRows):
     def accept(self, side: int, items: list[Change]) -> None:
         positions, boundaries, pacer = self._positions, self._boundaries, self._pacer
         self._buffer.add(items)
-        firsts = self._buffer.take_with_sort_keys()
-        groups = pack_all([self._key_of(row) for _, row, _ in firsts])
-        entries = [boundaries.prefix + group for group in groups]
+        firsts = self._buffer.take_by_group()
+        entries = [boundaries.prefix + group for group in firsts]
         stored = boundaries.get_many(entries)
         rank = (int(self._step.shows_rank),)
         duplicates: dict[bytes, int] = {}
-        for entry, group, (sort_key, row, weight) in zip(entries, groups, firsts, strict=True):
+        for entry, (group, (sort_key, row, weight)) in zip(entries, firsts.items(), strict=True):
             if pacer.is_due:
                 pacer.pause()
             position = with_tail(positions.prefix + group + sort_key, data := pack(row))

@@ -12,20 +12,24 @@ The step has the same state and the same sum of its output as after all of the b
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Hashable, Iterable, Sequence
-from typing import Any, final
+from collections.abc import Iterator
+from typing import Any, Final, final
 
-from odradek.sql.engines.views.encoding import Change, are_plain, key_getter, order_encoder, pack, pack_all
+from odradek.sql.engines.views.encoding import Change, key_getter, order_encoder, pack, pack_all
 from odradek.sql.engines.views.operators.accumulators import Accumulators, Partial
+from odradek.sql.engines.views.operators.base import chunks
 from odradek.sql.engines.views.plan import AggregateStep, ReadStep, Step, TableStep, TopStep
-from odradek.sql.language.types.sql_types import Row, SqlType
+from odradek.sql.language.types.sql_types import Row
+
+# The objects that the steps create for this many keys fit into the CPU's cache, and are freed before the garbage collector scans them.
+PAGE_KEYS: Final = 1_024
 
 
 class InputBuffer(ABC):
-    """Holds items of a step's first input."""
+    """Holds items of a step's first input, by their packed keys."""
 
     def __init__(self) -> None:
-        self._entries: dict[Hashable, Any] = {}
+        self._entries: dict[bytes, Any] = {}
 
     def add(self, items: list[Any]) -> int:
         """Return the number of new keys."""
@@ -33,21 +37,16 @@ class InputBuffer(ABC):
         self._combine(items)
         return len(self._entries) - count_before
 
-    def take(self) -> list[Any]:
-        """Remove and return the combined items."""
+    def take(self) -> Iterator[list[Any]]:
+        """Remove the combined items, and return them in pages. They are sorted like the state, so a page reads and writes a small range."""
         entries, self._entries = self._entries, {}
-        return self._items_of(entries)
+        return (self._items_of(list(map(entries.pop, keys))) for keys in chunks(sorted(entries), PAGE_KEYS))
 
     @abstractmethod
     def _combine(self, items: list[Any]) -> None: ...
 
-    def _items_of(self, entries: dict[Hashable, Any]) -> list[Any]:
-        return list(entries.values())
-
-
-def _identities(types: Iterable[SqlType]) -> Callable[[list[Row]], Sequence[Hashable]]:
-    """Return the function from rows to values that are equal exactly if the rows' bytes are."""
-    return list if are_plain(types) else pack_all
+    def _items_of(self, entries: list[Any]) -> list[Any]:
+        return entries
 
 
 @final
@@ -56,32 +55,27 @@ class PartialsBuffer(InputBuffer):
 
     def __init__(self, step: AggregateStep) -> None:
         super().__init__()
-        self._identify = _identities(key.type for key in step.inputs[0].keys)
         self._merge = Accumulators(step).merger()
 
     def _combine(self, items: list[Partial]) -> None:
         entries, merge = self._entries, self._merge
-        for identity, partial in zip(self._identify([key for key, _ in items]), items, strict=True):
-            earlier = entries.get(identity)
-            entries[identity] = partial if earlier is None else (earlier[0], merge(earlier[1], partial[1]))
+        for group, partial in zip(pack_all([key for key, _ in items]), items, strict=True):
+            earlier = entries.get(group)
+            entries[group] = partial if earlier is None else (partial[0], tuple(merge(earlier[1], partial[1])))
 
 
 @final
 class ChangesBuffer(InputBuffer):
     """Adds up the weights of identical rows."""
 
-    def __init__(self, step: Step) -> None:
-        super().__init__()
-        self._identify = _identities(step.inputs[0].types)
-
     def _combine(self, items: list[Change]) -> None:
         entries = self._entries
-        for identity, change in zip(self._identify([row for row, _ in items]), items, strict=True):
-            earlier = entries.get(identity)
-            entries[identity] = change if earlier is None else (earlier[0], earlier[1] + change[1])
+        for data, change in zip(pack_all([row for row, _ in items]), items, strict=True):
+            earlier = entries.get(data)
+            entries[data] = change if earlier is None else (change[0], earlier[1] + change[1])
 
-    def _items_of(self, entries: dict[Hashable, Change]) -> list[Change]:
-        return [change for change in entries.values() if change[1]]
+    def _items_of(self, entries: list[Change]) -> list[Change]:
+        return [change for change in entries if change[1]]
 
 
 @final
@@ -89,7 +83,14 @@ class VersionsBuffer(InputBuffer):
     """Keeps the last version of a table's key from each source partition."""
 
     def _combine(self, items: list[Any]) -> None:
-        self._entries.update(zip([(key, version[1]) for key, version in items], items, strict=True))
+        entries = self._entries
+        for item in items:
+            key, (_, partition, _) = item
+            earlier = entries.get(key)
+            entries[key] = (item,) if earlier is None else (*[other for other in earlier if other[1][1] != partition], item)
+
+    def _items_of(self, entries: list[Any]) -> list[Any]:
+        return [item for items in entries for item in items]
 
 
 @final
@@ -99,13 +100,12 @@ class FirstRowsBuffer(InputBuffer):
     def __init__(self, step: TopStep) -> None:
         super().__init__()
         rows = step.inputs[0]
-        self._identify = _identities(key.type for key in rows.keys)
         self._key_of = key_getter(rows.keys)
         self._order = order_encoder(step.order, rows.columns)
 
     def _combine(self, items: list[Change]) -> None:
         entries, rows = self._entries, [row for row, _ in items]
-        groups = self._identify(list(map(self._key_of, rows)))
+        groups = pack_all(list(map(self._key_of, rows)))
         for group, sort_key, (row, weight) in zip(groups, map(self._order, rows), items, strict=True):
             if not weight:
                 continue
@@ -117,12 +117,13 @@ class FirstRowsBuffer(InputBuffer):
                 if data <= first_data:
                     entries[group] = sort_key, row, weight + first[2] if data == first_data else weight
 
-    def _items_of(self, entries: dict[Hashable, tuple[bytes, Row, int]]) -> list[Change]:
-        return [(row, weight) for _, row, weight in entries.values()]
+    def _items_of(self, entries: list[tuple[bytes, Row, int]]) -> list[Change]:
+        return [(row, weight) for _, row, weight in entries]
 
-    def take_with_sort_keys(self) -> list[tuple[bytes, Row, int]]:
+    def take_by_group(self) -> dict[bytes, tuple[bytes, Row, int]]:
+        """Remove and return the sort key, the row and the weight of each packed group."""
         entries, self._entries = self._entries, {}
-        return list(entries.values())
+        return entries
 
 
 def keeps_first_row(step: TopStep) -> bool:
@@ -133,7 +134,7 @@ def keeps_first_row(step: TopStep) -> bool:
 def input_buffer(step: Step) -> InputBuffer | None:
     """Return None if the step needs each item, or gains nothing from combined ones."""
     if isinstance(step, AggregateStep) and not step.collections:
-        return PartialsBuffer(step) if step.is_preaggregated else ChangesBuffer(step)
+        return PartialsBuffer(step) if step.is_preaggregated else ChangesBuffer()
     if isinstance(step, TopStep) and keeps_first_row(step):
         return FirstRowsBuffer(step)
     if isinstance(step, TableStep):
