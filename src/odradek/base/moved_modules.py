@@ -27,6 +27,7 @@ SQL_MOVES: Final = {
     "planner": "engines.streaming",
     "postgres": "serving.postgres",
     "reads": "serving.reads",
+    "reads.column_kernels": "engines.adhoc.kernels",
     "rest": "serving.rest",
     "rows": "language.rows",
     "running": "runtime.running",

@@ -136,7 +136,7 @@ def test_bulk_decoding_of_a_stream_equals_the_shared_reader(monkeypatch):
         values = [schema_id.to_bytes(5, "big") + b"\2" + encoded(written[0] | {"name": "V"}, value) for value in written[1]]
         records = [ConsumerRecord("t", 0, 0, 0, None, value) for value in values]
         for index, column in enumerate(source.schema.values):
-            arrays = _bulk_decoder(source, [column], engine.formats).decode(raw_batch(records))
+            arrays = _bulk_decoder(source, [column], engine.formats).decode(raw_batch(records)["value"])
             if arrays is not None:
                 bulk_count += 1
                 expected = storage_of(column.type).array([row[index] for row in map(record_reader(source, engine.formats), records)])

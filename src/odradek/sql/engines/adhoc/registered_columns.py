@@ -57,7 +57,7 @@ class RegisteredColumns:
 
     def decode(self, records: pa.RecordBatch) -> list[pa.Array]:
         data, headers = records[self._part], records["headers"]
-        if self._has_id_headers(records):
+        if has_header(records, self._header):
             return self._one_by_one(data, [[Header(*one.values()) for one in row] for row in headers.to_pylist()])
         groups = list(self._in_bulk(data))
         is_left = np.ones(len(data), bool)
@@ -67,17 +67,12 @@ class RegisteredColumns:
             groups.append((left, self._one_by_one(data.take(left), [()] * len(left))))
         return _in_row_order(groups)
 
-    def decode_regular(self, records: pa.RecordBatch) -> list[pa.Array] | None:
-        """Return None unless all records can be decoded in bulk."""
-        if self._has_id_headers(records):
-            return None
-        groups = list(self._in_bulk(records[self._part]))
-        if not groups or sum(len(rows) for rows, _ in groups) < len(records):
+    def decode_regular(self, data: pa.Array) -> list[pa.Array] | None:
+        """Return None unless all of the data can be decoded in bulk. Its records must have no schema id header."""
+        groups = list(self._in_bulk(data))
+        if not groups or sum(len(rows) for rows, _ in groups) < len(data):
             return None
         return _in_row_order(groups)
-
-    def _has_id_headers(self, records: pa.RecordBatch) -> bool:
-        return self._header in records["headers"].flatten().field("key").unique().to_pylist()
 
     def _in_bulk(self, data: pa.Array) -> Iterator[tuple[Numbers, list[pa.Array]]]:
         """Yield the row numbers and the columns of each schema whose records are all regular."""
@@ -112,6 +107,10 @@ class RegisteredColumns:
         except FormatError as error:
             self._on_misfit(error.message)
             return None
+
+
+def has_header(records: pa.RecordBatch, name: str) -> bool:
+    return name in records["headers"].flatten().field("key").unique().to_pylist()
 
 
 def _in_row_order(groups: Sequence[tuple[Numbers, list[pa.Array]]]) -> list[pa.Array]:

@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import Final, NamedTuple, final
+from typing import Final, final
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.consumer.partition_reader import ReadBatches
+from odradek.serde.frame import VALUE_HEADER
+from odradek.sql.engines.adhoc.bulk_decoding import KeyDecoder, ValueDecoder, value_decoder
 from odradek.sql.engines.adhoc.cached_scan import Decoding
 from odradek.sql.engines.adhoc.conditions import Span
-from odradek.sql.engines.adhoc.json_fields import can_decode, decode_fields
 from odradek.sql.engines.adhoc.raw_records import byte_strings, raw_batches_within, records_of
-from odradek.sql.engines.adhoc.registered_columns import RegisteredColumns
+from odradek.sql.engines.adhoc.registered_columns import has_header
 from odradek.sql.engines.adhoc.schema_lookups import SchemaLookups, fingerprint
 from odradek.sql.engines.adhoc.sources import ColumnBatch
 from odradek.sql.engines.duck.storage import storage_of
@@ -22,9 +23,9 @@ from odradek.sql.errors import FormatError
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.formats.codecs import Formats
 from odradek.sql.language.formats.key_checks import FRAME_BYTES
-from odradek.sql.language.rows.source_rows import key_reader, source_columns, warning_reader
+from odradek.sql.language.rows.source_rows import source_columns, warning_reader
 from odradek.sql.language.types.schema import Column
-from odradek.sql.language.types.sql_types import STRING, Row
+from odradek.sql.language.types.sql_types import Row
 
 OnSkip = Callable[[ConsumerRecord, str], None]
 
@@ -43,32 +44,10 @@ def stream_decoding(source: Source, used: Sequence[Column], formats: Formats, on
     )
 
 
-class _BulkDecoder(NamedTuple):
-    """`decode` returns the value columns with these names, or None if any record is unusual."""
-
-    names: list[str]
-    decode: Callable[[pa.RecordBatch], list[pa.Array] | None]
-
-
-def _bulk_decoder(source: Source, used: Sequence[Column], formats: Formats) -> _BulkDecoder | None:
-    spec, values = source.value_format, source.schema.values
-    if spec.unwrap or not values or source.key_format.uses_registry or source.window or source.timestamp or spec.has_standard_encoding:
+def _bulk_decoder(source: Source, used: Sequence[Column], formats: Formats) -> ValueDecoder | None:
+    if source.key_format.uses_registry or source.window or source.timestamp or any(column in source.schema.headers for column in used):
         return None
-    if any(column in source.schema.headers for column in used):
-        return None
-    fields = {column.name: column.type for column in values if column in used}
-    if spec.name == "JSON" and can_decode(fields, folds_case=True):
-        return _BulkDecoder(list(fields), lambda records: decode_fields(records["value"], fields, folds_case=True))
-    if spec.name == "AVRO":
-        # A query that only counts must still skip unreadable records.
-        indexes = [index for index, column in enumerate(values) if column in used] or [0]
-        reader = RegisteredColumns(formats, spec, values, source.topic, indexes, is_key=False, on_misfit=lambda _: None, checks_unused=True)
-        return _BulkDecoder([values[index].name for index in indexes], reader.decode_regular)
-    return None
-
-
-def _may_have_records(keys: pa.Array) -> bool:
-    return any(pc.any(pc.starts_with(keys, start)).as_py() for start in ("{", "\0"))
+    return value_decoder(source, {column.name for column in used}, formats)
 
 
 @final
@@ -84,6 +63,7 @@ class _StreamDecoder:
         self._read_row: Callable[[ConsumerRecord], Row | None] | None = None
         self._used = used
         self._bulk = _bulk_decoder(source, used, formats)
+        self._keys = KeyDecoder(source, self._names, formats)
 
     def decode(self, read: ReadBatches, timestamps: Span) -> Iterator[ColumnBatch]:
         next_offset = 0
@@ -105,18 +85,19 @@ class _StreamDecoder:
                 wanted = [record for record in records if record.timestamp_ms in timestamps]
             yield self._one_by_one(wanted, self._read_row)
 
-    def _in_bulk(self, records: pa.RecordBatch, bulk: _BulkDecoder) -> ColumnBatch | None:
+    def _in_bulk(self, records: pa.RecordBatch, bulk: ValueDecoder) -> ColumnBatch | None:
         """Return None if any record is unusual."""
         if records["value"].null_count:
             records = records.filter(records["value"].is_valid())
         if self._has_ambiguous_key(records["key"]):
             return None
-        values = bulk.decode(records)
+        if self._source.value_format.uses_registry and has_header(records, VALUE_HEADER):
+            return None
+        values = bulk.decode(records["value"])
         if values is None:
             return None
-        try:
-            arrays = self._key_columns(records["key"])
-        except (FormatError, pa.ArrowInvalid):
+        arrays = self._keys.decode(records["key"])
+        if arrays is None:
             return None
         arrays.update(zip(bulk.names, values, strict=True))
         for name in self._names - arrays.keys():
@@ -129,22 +110,6 @@ class _StreamDecoder:
         # Small numbers are the usual keys, and they are neither JSON nor have a schema id.
         candidates = keys.filter(pc.invert(pc.starts_with(keys, "\0" * FRAME_BYTES)))
         return any(map(self._ambiguity_of, filter(None, byte_strings(candidates))))
-
-    def _key_columns(self, keys: pa.Array) -> dict[str, pa.Array]:
-        """A key that cannot be read skips its record, even if the query does not use it."""
-        columns = self._source.schema.keys
-        if not columns:
-            return {}
-        spec = self._source.key_format
-        if spec.name == "KAFKA" and columns[0].type == STRING and not (spec.checks_keys and _may_have_records(keys)):
-            return {columns[0].name: keys.cast(pa.string())}
-        read_key = key_reader(self._source, self._formats)
-        rows = [read_key(key, ()) for key in byte_strings(keys)]
-        return {
-            column.name: storage_of(column.type).array([row[index] for row in rows])
-            for index, column in enumerate(columns)
-            if column.name in self._names
-        }
 
     def _one_by_one(self, records: list[ConsumerRecord], read_row: Callable[[ConsumerRecord], Row | None]) -> ColumnBatch:
         rows = []

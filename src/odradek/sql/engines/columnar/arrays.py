@@ -1,13 +1,17 @@
-"""Converts between NumPy and Arrow arrays through their buffers. `pa.array` would import pandas, which takes half a second."""
+"""The operations on Arrow arrays that the column copies share."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Final
 
 import numpy as np
 import pyarrow as pa
 
+from odradek.sql.engines.adhoc.arrays import arrow_of as arrow_of
+from odradek.sql.engines.adhoc.arrays import flags_of as flags_of
+from odradek.sql.engines.adhoc.arrays import numbers_of as numbers_of
+from odradek.sql.engines.adhoc.arrays import repeated as repeated
 from odradek.sql.engines.adhoc.avro_cursor import Numbers
 from odradek.sql.engines.adhoc.raw_records import value_bounds
 
@@ -15,27 +19,6 @@ from odradek.sql.engines.adhoc.raw_records import value_bounds
 _MIXERS: Final = (np.uint64(0xBF58476D1CE4E5B9), np.uint64(0x94D049BB133111EB))
 # Hashing needs about 24 bytes of memory for each byte.
 _HASHED_ROWS: Final = 8_192
-
-
-def arrow_of(numbers: Numbers) -> pa.Array:
-    data = np.packbits(numbers, bitorder="little") if numbers.dtype == bool else np.ascontiguousarray(numbers)
-    return pa.Array.from_buffers(pa.from_numpy_dtype(numbers.dtype), len(numbers), [None, pa.py_buffer(data)])
-
-
-def numbers_of(array: pa.Array, layout: Any = np.int64) -> Numbers:
-    """The array must have this layout. The number of a null is arbitrary."""
-    if not len(array):
-        return np.empty(0, layout)
-    return np.frombuffer(array.buffers()[1], layout, len(array), array.offset * np.dtype(layout).itemsize)
-
-
-def flags_of(array: pa.Array) -> Numbers:
-    """For booleans without nulls."""
-    return numbers_of(array.cast(pa.uint8()), bool)
-
-
-def repeated(single: pa.Array, count: int) -> pa.Array:
-    return single.take(arrow_of(np.zeros(count, np.int32)))
 
 
 def concatenated(batches: Sequence[pa.RecordBatch]) -> pa.RecordBatch:

@@ -13,11 +13,11 @@ from typing import Any, Final, TypeAlias, final
 
 import pyarrow as pa
 
+from odradek.sql.engines.adhoc.kernels import Kernel, kernel_of
 from odradek.sql.engines.duck.storage import storage_of
 from odradek.sql.language.binder import tree
 from odradek.sql.language.expressions.checker import Checker
 from odradek.sql.language.types.sql_types import BOOLEAN, Row
-from odradek.sql.serving.reads.column_kernels import Kernel, kernel_of
 from odradek.sql.serving.reads.projection import Projection
 from odradek.sql.user_threads import UserThread
 

@@ -13,9 +13,12 @@ from typing import Any, Final, NamedTuple, TypeAlias
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from odradek.sql.engines.adhoc.arrays import exact_array
 from odradek.sql.engines.duck.storage import storage_of
 from odradek.sql.language.expressions.typed import Applied, Constant, IsTrue, Junction, Operation, Slot, Typed
-from odradek.sql.language.types.sql_types import BIGINT, BOOLEAN, DOUBLE, INTEGER, STRING, DecimalType, SqlType
+from odradek.sql.language.functions.standard import timestamps
+from odradek.sql.language.functions.standard.intervals import DAY, MICROSECONDS_IN, unit_named
+from odradek.sql.language.types.sql_types import BIGINT, BOOLEAN, DOUBLE, INTEGER, STRING, TIMESTAMP_TZ, TIMESTAMP_US, DecimalType, SqlType
 
 # Returns an array or a scalar.
 Kernel: TypeAlias = Callable[[pa.RecordBatch], Any]
@@ -28,6 +31,7 @@ _OPERANDS_MAX: Final = 200
 _NULL_TESTS: Final = {"{0} is None": pc.is_null, "{0} is not None": pc.is_valid}
 # The comparisons of ksqlDB's dialect.
 _OPERATORS_BY_TEMPLATE: Final = {f"{{0}} {'==' if name == '=' else name} {{1}}": name for name in COMPARISONS}
+_FIXED_UNITS: Final = MICROSECONDS_IN | {"day": DAY}
 
 
 class _Call(NamedTuple):
@@ -42,8 +46,8 @@ def _remainder(dividend: Any, divisor: Any) -> Any:
 _ARITHMETIC: Final = {"+": pc.add_checked, "-": pc.subtract_checked, "*": pc.multiply_checked, "/": pc.divide_checked, "%": _remainder}
 
 
-def kernel_of(node: Typed, depth: int = 0) -> Kernel | None:
-    """Return None unless Arrow can evaluate the whole expression."""
+def kernel_of(node: Typed, depth: int = 0, *, is_utc: bool = False) -> Kernel | None:
+    """Return None unless Arrow can evaluate the whole expression. `is_utc` means that its session's time zone is UTC."""
     storage = storage_of(node.type)
     if node.type is None or not storage.is_plain or depth > _DEPTH_MAX:
         return None
@@ -52,17 +56,37 @@ def kernel_of(node: Typed, depth: int = 0) -> Kernel | None:
             return lambda batch: batch.column(node.index)
         case Constant():
             with suppress(ValueError, OverflowError, TypeError):
-                scalar = pa.scalar(node.value, storage.arrow)
+                scalar = _array([node.value], node.type)[0]
                 return lambda _: scalar
         case Operation(_, str(template), (Slot(sql_type, index),)) if template in _NULL_TESTS and sql_type and sql_type.base != "STRUCT":
             return lambda batch: _NULL_TESTS[template](batch.column(index))
-    call = _call_of(node)
+    call = _truncation(node, is_utc=is_utc) or _call_of(node)
     if call is None or len(call.arguments) > _OPERANDS_MAX:
         return None
-    operands = [kernel for argument in call.arguments if (kernel := kernel_of(argument, depth + 1))]
+    operands = [kernel for argument in call.arguments if (kernel := kernel_of(argument, depth + 1, is_utc=is_utc))]
     if len(operands) < len(call.arguments):
         return None
     return lambda batch: call.function(*(operand(batch) for operand in operands))
+
+
+def _array(values: Sequence[Any], sql_type: SqlType | None) -> pa.Array:
+    array = exact_array(values, sql_type)
+    return pa.array(values, storage_of(sql_type).arrow) if array is None else array
+
+
+def _truncation(node: Typed, *, is_utc: bool) -> _Call | None:
+    match node:
+        case Applied(name="DATE_TRUNC", arguments=(Constant(_, str(unit)), time)) if unit_named(unit) in _FIXED_UNITS:
+            if time.type == TIMESTAMP_US or (time.type == TIMESTAMP_TZ and is_utc):
+                return _Call(_truncated, [time, Constant(BIGINT, _FIXED_UNITS[unit_named(unit)])])
+    return None
+
+
+def _truncated(times: Any, size: Any) -> Any:
+    lowest, highest = pc.min_max(times).as_py().values()
+    if lowest is not None and not 0 <= lowest <= highest <= timestamps.LAST:
+        raise pa.ArrowInvalid("Arrow's division rounds toward zero, and a time can be infinite")
+    return pc.multiply(pc.divide(times, size), size)
 
 
 def _call_of(node: Typed) -> _Call | None:
@@ -71,7 +95,7 @@ def _call_of(node: Typed) -> _Call | None:
         case Junction(_, is_and, operands):
             return _Call(lambda *masks: reduce(pc.and_kleene if is_and else pc.or_kleene, masks), operands)
         case IsTrue(_, operand):
-            return _Call(lambda mask: pc.fill_null(mask, False), [operand])
+            return _Call(lambda mask: pc.and_kleene(pc.is_valid(mask), mask), [operand])
         case Applied(name="IN", arguments=(operand, Constant(_, items))):
             return _membership(operand, items, is_else_unknown=None in items)
         case Applied():
@@ -93,10 +117,10 @@ def _membership(operand: Typed, items: Collection[Any], *, is_else_unknown: bool
     if storage.name != "BIGINT" and operand.type not in (STRING, BOOLEAN):
         return None
     try:
-        members = pa.array([item for item in items if item is not None], storage.arrow)
+        members = _array([item for item in items if item is not None], operand.type)
     except (ValueError, OverflowError, TypeError):
         return None
-    unknown = pa.scalar(None, pa.bool_())
+    unknown = pa.nulls(1, pa.bool_())[0]
 
     def is_member(values: Any) -> Any:
         found = pc.is_in(values, value_set=members)
