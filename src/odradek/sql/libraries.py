@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import cache
 from importlib.util import find_spec
 from typing import Final
 
@@ -10,6 +11,12 @@ from odradek.base.errors import ExplainedError
 from odradek.base.install_hint import install_command
 
 LIBRARIES: Final = ("msgspec", "sortedcontainers", "mmh3", "starlette", "uvicorn", "hypercorn")
+
+
+@cache
+def has_column_libraries() -> bool:
+    """Without them, views and persistent queries read each record as a row."""
+    return all(map(find_spec, ("numpy", "pyarrow")))
 
 
 def require_sql_libraries(what: str, names: Sequence[str] = LIBRARIES) -> None:

@@ -70,6 +70,8 @@ log = logging.getLogger("odradek.streams")
 # Heartbeats and commits share the event loop with the operators, so the records per turn adapt to keep a turn about this short.
 _TURN_S: Final = 0.05
 _RECORDS_PER_TURN_MAX: Final = 2_000
+# The same for an application that batches its backlog, which can process a record in less time than its share of a turn takes.
+_BACKLOG_RECORDS_PER_TURN_MAX: Final = 16_384
 # The poll timeout while a task waits for something other than records.
 _SHORT_POLL_S: Final = 0.01
 # A smaller lag can be just the records that arrived during the last fetch or commit.
@@ -156,6 +158,9 @@ class Worker:
         self._watermarks: WatermarkExchange | None = None
         self._handover: Handover | None = None
         self._batches_backlog = clients.environment.batches_backlog and settings.given.get("commit.interval.ms") is None
+        has_poll_limit = any(name.endswith("max.poll.records") for name in settings.given)
+        has_large_turns = clients.environment.batches_backlog and not has_poll_limit
+        self._records_per_turn_max = _BACKLOG_RECORDS_PER_TURN_MAX if has_large_turns else _RECORDS_PER_TURN_MAX
         self._repartition_topics = {topic for part in self._subtopologies for topic in part.repartition_sources}
         self._cohort: CohortMember | None = None
         # When the running poll times out. None between polls.
@@ -421,7 +426,8 @@ class Worker:
             await self._membership.step()
             timeout_s = self._poll_timeout_s()
             self._poll_ends_s = self._clock() + timeout_s
-            records = await self._membership.consumer.get_many(timeout_s=timeout_s)
+            count_max = self._records_per_turn if self._records_per_turn > _RECORDS_PER_TURN_MAX else None
+            records = await self._membership.consumer.get_many(count_max, timeout_s=timeout_s)
         except ClientError as error:
             if not error.retriable:
                 raise
@@ -489,8 +495,8 @@ class Worker:
         self.counters.process_s += elapsed_s
         if elapsed_s > 2 * _TURN_S and largest:
             self._records_per_turn = max(int(largest * _TURN_S / elapsed_s), 1)
-        elif elapsed_s < _TURN_S and largest == count_max:
-            self._records_per_turn = min(2 * count_max, _RECORDS_PER_TURN_MAX)
+        elif elapsed_s < _TURN_S and largest >= min(count_max, _RECORDS_PER_TURN_MAX):
+            self._records_per_turn = min(2 * count_max, self._records_per_turn_max)
         if largest:
             # Restoration and the producer need turns of the loop even if no task has output.
             await asyncio.sleep(0)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, final
+from typing import Any, Final, NamedTuple, final
 from zlib import crc32
 
 from odradek.changes.commits.fence import FenceService
@@ -49,6 +49,22 @@ class View:
     decoding: Decoding = field(default_factory=Decoding)
     # By topic, a time at which its table had the declared key. Earlier changes of the key were reverted.
     key_uses_ms: dict[str, int] = field(default_factory=dict)
+    # What each route of the reader tasks holds in columns.
+    held_bytes: dict[object, int] = field(default_factory=dict)
+
+
+class Route(NamedTuple):
+    """The way from a step to one input of another: the flow's stages, the combining of their results into items, and their delivery."""
+
+    flow: Flow
+    step: Step
+    side: int
+    transform: Callable[[list[Change]], list[Change]]
+    shrink: Callable[[Iterable[Change]], list[Any]]
+    deliver: Callable[[list[Any]], None]
+
+    def send(self, changes: list[Change]) -> None:
+        self.deliver(self.shrink(self.transform(changes)))
 
 
 def packed_batches(items: list[Any]) -> Iterator[bytes]:
@@ -80,7 +96,7 @@ class Exchange:
         self._pacer = node.environment.pacer
         self._topic = node.topic_name(TOPIC)
         self._own_partition = None if is_reader else node.context.partition
-        self._routes: dict[Step, list[Callable[[list[Change]], None]]] = {}
+        self._routes: dict[Step, list[Route]] = {}
         self._source_topics = view.plan.topics
         # The task's error counts when it last sent doubts or changes. A restarted task announces its errors again.
         self._errors: dict[str, int] = {}
@@ -104,32 +120,34 @@ class Exchange:
             self.doubt()
 
     def emit(self, producer: Step, changes: list[Change]) -> None:
+        self._view.counts[producer.id] += len(changes)
+        for route in self.routes_from(producer):
+            self._pacer.offer_pause()
+            route.send(changes)
+
+    def routes_from(self, producer: Step) -> list[Route]:
         if producer not in self._routes:
             inputs = ((step, side, one) for step in self._view.plan.steps for side, one in enumerate(step.inputs))
             self._routes[producer] = [
                 self._route(flow, step, side) for step, side, one in inputs for flow in one.flows if flow.producer is producer
             ]
-        self._view.counts[producer.id] += len(changes)
-        for route in self._routes[producer]:
-            self._pacer.offer_pause()
-            route(changes)
+        return self._routes[producer]
 
-    def _route(self, flow: Flow, step: Step, side: int) -> Callable[[list[Change]], None]:
+    def _route(self, flow: Flow, step: Step, side: int) -> Route:
         view, rows = self._view, step.inputs[side]
         transform = compile_flow(flow, step, side, view.env.functions, Problems(self._context, view.log, step.id), self._pacer)
         key_of, stays = key_getter(rows.keys), rows.is_local or (view.partitions == 1 and self._own_partition == 0)
-        shrink: Callable[[list[Change]], list[Any]] = list if stays else consolidator(rows.types)
+        shrink: Callable[[Iterable[Change]], list[Any]] = list if stays else consolidator(rows.types)
         if isinstance(step, AggregateStep) and step.is_preaggregated:
             shrink = Accumulators(step).combiner()
 
-        def route(changes: list[Change]) -> None:
-            items = shrink(transform(changes))
+        def deliver(items: list[Any]) -> None:
             if stays or not rows.key_width:
                 self._deliver(self._context.partition if stays else 0, step, side, items)
             else:
                 self.distribute(step, side, items, (pack(key_of(item[0])) for item in items))
 
-        return route
+        return Route(flow, step, side, transform, shrink, deliver)
 
     def distribute(self, step: Step, side: int, items: list[Any], keys: Iterable[bytes]) -> None:
         """Deliver each item to the task that has its packed key."""

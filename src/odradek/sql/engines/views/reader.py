@@ -1,11 +1,15 @@
-"""A reader task: decodes one partition of a source topic in batches. It has no stores."""
+"""A reader task: decodes one partition of a source topic in batches. It has no stores.
+
+A few records become rows. A backlog becomes columns wherever that gives the same result; see `columns`.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from functools import cached_property
 from operator import attrgetter
-from typing import Final, final
+from typing import TYPE_CHECKING, Final, final
 
 from odradek.changes.key_changes import new_key_of
 from odradek.sql.engines.adhoc.run import picker
@@ -24,9 +28,17 @@ from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.rows.change_rows import ChangeRows
 from odradek.sql.language.rows.source_rows import source_columns
 from odradek.sql.language.types.sql_types import Row
+from odradek.sql.libraries import has_column_libraries
 from odradek.streams.processors.node import NodeContext
 from odradek.streams.records import RawRecord
 
+if TYPE_CHECKING:
+    from odradek.sql.engines.adhoc.sources import ColumnBatch
+    from odradek.sql.engines.views.columns.decoding import SourceDecoder
+    from odradek.sql.engines.views.columns.routes import ColumnRoute
+
+# For fewer records, columns cost more than they save.
+COLUMN_RECORDS_MIN: Final = 512
 _BATCH_ROWS: Final = 8_192
 _BATCH_BYTES: Final = 1 << 20
 
@@ -42,6 +54,7 @@ class Reader:
         definition = step.source.definition
         self._ambiguity_of = view.env.formats.key_ambiguity(definition.key_format, definition.schema.keys, step.source.topic)
         self._changes: list[Change] = []
+        self._column_routes: list[ColumnRoute] = []
         self._row_count = self._size_bytes = 0
 
     @cached_property
@@ -49,25 +62,68 @@ class Reader:
         indexes = {column.name: index for index, column in enumerate(self._step.source.columns)}
         return self._step.source.open_rows(self._view.env.formats, [indexes[column.name] for column in self._step.columns])
 
+    @cached_property
+    def _column_decoder(self) -> SourceDecoder | None:
+        if self._step.source.captured is not None or not has_column_libraries():
+            return None
+        from odradek.sql.engines.views.columns.decoding import open_decoder
+
+        return open_decoder(self._step, self._view.env.formats)
+
     def process(self, records: Sequence[RawRecord]) -> None:
         if records and self._step.source.key is None and (headers := start_headers(records[0], self._context.offset_metadata)):
             self._exchange.send(0, self._view.plan.steps[-1], 0, [], headers)
-        self._read(self._pacer.paced(records))
         self._count_ambiguous_keys(records)
+        if len(records) < COLUMN_RECORDS_MIN or self._column_decoder is None:
+            self._process_rows(records)
+            return
+        for run, batch in self._pacer.paced(self._column_decoder.runs(records)):
+            if batch is None:
+                self._process_rows(run)
+                continue
+            # A JSON reader validates an unused field only until it has seen it, so it has to see the usual fields.
+            with suppress(FormatError):
+                self._read_row(run[0])
+            self._process_columns(run, batch)
+
+    def flush(self) -> None:
+        self._flush_rows()
+        for route in self._column_routes:
+            route.flush()
+
+    def close(self) -> None:
+        """Release what the reader shares with other readers."""
+        for route in self._column_routes:
+            route.discard()
+
+    def _process_rows(self, records: Sequence[RawRecord]) -> None:
+        self._read(self._pacer.paced(records))
+        self._note_read(records)
+
+    def _process_columns(self, records: Sequence[RawRecord], batch: ColumnBatch) -> None:
+        from odradek.sql.engines.views.columns.routes import ColumnRoute
+
+        # The earlier rows go first, so that the processing log has the failed expressions in order.
+        self._flush_rows()
+        if not self._column_routes:
+            self._column_routes = [ColumnRoute(self._view, route, self._pacer) for route in self._exchange.routes_from(self._step)]
+        self._view.counts[self._step.id] += batch.row_count
+        for route in self._column_routes:
+            route.add(batch)
+        self._exchange.announce_errors()
+
+    def _note_read(self, records: Sequence[RawRecord]) -> None:
         self._row_count += len(records)
         self._size_bytes += sum(map(len, filter(None, map(attrgetter("value"), records))))
         if self._row_count >= _BATCH_ROWS or self._size_bytes >= _BATCH_BYTES:
-            self.flush()
+            self._flush_rows()
 
-    def flush(self) -> None:
+    def _flush_rows(self) -> None:
         if self._row_count:
             self._row_count = self._size_bytes = 0
             self._send()
             # A skipped record has no change that would carry the doubt.
             self._exchange.announce_errors()
-
-    def close(self) -> None:
-        """Release what the reader shares with other views."""
 
     def _read(self, records: Iterable[RawRecord]) -> None:
         read_row, changes = self._read_row, self._changes
@@ -116,7 +172,18 @@ class TableReader(Reader):
         self._versions: dict[bytes, tuple[int, int, bytes]] = {}
 
     def _read(self, records: Iterable[RawRecord]) -> None:
-        read_row, key_of, versions = self._read_row, self._key_of, self._versions
+        self._add_versions(records, self._read_row)
+
+    def _process_columns(self, records: Sequence[RawRecord], batch: ColumnBatch) -> None:
+        """The table's step stores packed rows, so the columns save only the decoding."""
+        from odradek.sql.engines.views.columns.batches import rows_of
+
+        rows = iter(rows_of(batch))
+        self._add_versions(self._pacer.paced(records), lambda record: None if record.value is None else next(rows))
+        self._note_read(records)
+
+    def _add_versions(self, records: Iterable[RawRecord], read_row: Callable[[RawRecord], Row | None]) -> None:
+        key_of, versions = self._key_of, self._versions
         for record in records:
             try:
                 row = read_row(record)
@@ -176,8 +243,8 @@ class ChangeTableReader(Reader):
             self._has_doubt = True
             self._exchange.doubt()
 
-    def flush(self) -> None:
-        super().flush()
+    def _flush_rows(self) -> None:
+        super()._flush_rows()
         self._has_doubt = False
 
     def _check_key(self, delete: RawRecord, key: Row | bytes) -> None:

@@ -83,7 +83,7 @@ def constant_value(expression: Expression, functions: Functions, target: SqlType
     return value if target is None else coerce_value(value, node.type, target)
 
 
-def text_samples(compiled: Callable[[Row], Any]) -> list[TextSample]:
+def text_samples(compiled: Callable[..., Any]) -> list[TextSample]:
     """Return all the state that a compiled function keeps between rows."""
     return [value for value in compiled.__globals__.values() if isinstance(value, TextSample)]
 
