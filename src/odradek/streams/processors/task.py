@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack
 from functools import partial
 from itertools import chain
@@ -17,6 +17,7 @@ from odradek.streams.processors.key_expiry import KeyExpiry
 from odradek.streams.processors.node import NodeContext, Process, TaskEnvironment, fan_out
 from odradek.streams.processors.pending_changes import PendingChanges
 from odradek.streams.processors.punctuation import PunctuationQueue
+from odradek.streams.processors.read_ahead import READ_AHEAD_RECORDS_MIN, DecodedValues
 from odradek.streams.processors.record_loop import guarded, process_records
 from odradek.streams.processors.sink import sink
 from odradek.streams.processors.source_restoration import as_changelog
@@ -27,7 +28,7 @@ from odradek.streams.records import OutputRecord, RawRecord, RecordMetadata
 from odradek.streams.serdes.serde import InputUse, SerdeUse
 from odradek.streams.stores.store import StateStore, StoreContext
 from odradek.streams.topology.lineage import preloaded_nodes, upstream_nodes
-from odradek.streams.topology.nodes import Node, ProcessorNode, SinkNode, SourceNode
+from odradek.streams.topology.nodes import Node, ProcessorNode, ReadAhead, SinkNode, SourceNode
 from odradek.streams.topology.topology import SubTopology, Topology
 
 
@@ -54,6 +55,7 @@ class Task:
         self._stream_time_punctuations, self._wall_clock_punctuations = PunctuationQueue(), PunctuationQueue()
         self._nodes_by_code: dict[int, tuple[object, NodeContext]] = {}
         self._sources: dict[str, tuple[SourceNode, Callable[[bytes], Any], Callable[[bytes], Any]]] = {}
+        self._read_aheads: dict[str, ReadAhead | None] = {}
         self._buffering: list[NodeContext] = []
         # The table joins in topological order, each with the stores of the tables upstream.
         self._joins: list[tuple[PendingChanges, list[StateStore]]] = []
@@ -211,10 +213,11 @@ class Task:
         except Exception:
             return -1
 
-    def process(self, topic: str, records: Iterable[RawRecord]) -> None:
+    def process(self, topic: str, records: Iterable[RawRecord], upcoming: Sequence[RawRecord] = ()) -> None:
         """Process consecutive records of one topic, and run the stream-time punctuators that become due.
 
-        After `context.is_interrupted` is set, the remaining records stay in the iterator.
+        After `context.is_interrupted` is set, the remaining records stay in the iterator. If the caller passes the same records as
+        `upcoming`, the source may decode their values together.
         """
         spec, decode_key, decode_value = self._source(topic)
         if spec.is_raw:
@@ -222,6 +225,11 @@ class Task:
             self.run(node, partial(node.forward, None, iter(records)))
             self.limit_cache()
             return
+        if spec.open_read_ahead is not None and len(upcoming) >= READ_AHEAD_RECORDS_MIN:
+            if topic not in self._read_aheads:
+                self._read_aheads[topic] = spec.open_read_ahead()
+            if (read_ahead := self._read_aheads[topic]) is not None:
+                decode_value = DecodedValues(read_ahead(upcoming), decode_value).__getitem__
         if is_preloaded := spec.name in self._preloaded:
             self._has_new_reference_data = True
         elif self._has_new_reference_data:

@@ -136,7 +136,7 @@ class RunningTask:
             count_max = min(count_max, self.async_calls.free_slots())
         for topic, run in self.queues.take(count_max, lag_of, now_ms, self.async_calls.blocks if self.async_calls else None):
             self.state.is_dirty = True
-            process(topic, remaining := iter(run))
+            process(topic, remaining := iter(run), run)
             if self.core.context.is_interrupted:
                 self.queues.put_back([*self.core.expiry.take_postponed(), *remaining])
                 break

@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 
 from odradek.client import partition_of_key
 from odradek.streams.processors.node import Operator
 from odradek.streams.processors.stream_time import Timing
-from odradek.streams.records import RecordMetadata
+from odradek.streams.records import RawRecord, RecordMetadata
 from odradek.streams.serdes.serde import Serde
 from odradek.streams.topology.key_partitioners import KeyPartitioner
 
 # Takes the key, the value and the record's metadata. A negative result drops the record.
 TimestampExtractor: TypeAlias = Callable[[Any, Any, RecordMetadata], int]
 TopicExtractor: TypeAlias = Callable[[Any, Any, RecordMetadata], str]
+# Returns the bytes of some of the records' values, each with the immutable object that the source's serde would decode from them.
+ReadAhead: TypeAlias = Callable[[Sequence[RawRecord]], Iterable[tuple[bytes, Any]]]
 # Takes the topic, the key, the value and the partition count. Returns a partition, several, or None for the default partitioner.
 Partitioner: TypeAlias = Callable[[str, Any, Any, int], int | Iterable[int] | None]
 
@@ -49,6 +51,8 @@ class SourceNode(Node):
     # Whether the children receive an iterator over raw records as their value. They can stop early by setting `is_interrupted`.
     # Such records are not deserialized, and do not advance stream time.
     is_raw: bool = False
+    # Each task calls this at its first backlog.
+    open_read_ahead: Callable[[], ReadAhead | None] | None = None
     # How the topics' producers place keys.
     partitioner: KeyPartitioner = field(default_factory=lambda: partition_of_key)
 

@@ -20,6 +20,7 @@ from odradek.sql.language.functions.registry import Functions
 from odradek.sql.language.syntax.parser import parse_type
 from odradek.sql.language.types.schema import Column, Schema
 from odradek.sql.language.types.sql_types import ISO_DATE, Primitive
+from odradek.streams.topology.nodes import ReadAhead
 
 EXACT_PLAN: Final = "plan/exact"
 VIEW_PLAN: Final = "plan/view"
@@ -83,6 +84,8 @@ class Environment:
     has_views_without_plans: bool = False
     # Returns the keys of a topic's last records, or none if the user may not read them.
     newest_keys: Callable[[str], Sequence[bytes]] = lambda name: ()
+    # Opens the column reader, which is in a higher layer, for the used columns of a persistent query's source.
+    open_read_ahead: Callable[[Source, Collection[str] | None, Formats], ReadAhead | None] = lambda source, used, formats: None
 
 
 def is_true(value: object) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
+from functools import partial
 from typing import Any
 
 from odradek.sql.engines.streaming.environment import is_true
@@ -55,6 +56,7 @@ class Sources:
         )
         assert isinstance(stream.step, SourceStep)
         stream.step.source.drops_untimed = True
+        stream.step.source.open_read_ahead = partial(self._assembly.env.open_read_ahead, source, used, formats)
         stream.step.source.is_table |= source.needs_every_key
         if source.timestamp is not None:
             stream.step.source.timestamp_extractor = self._timestamp_extractor(source, source.timestamp.column, name)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -27,6 +27,9 @@ from odradek.sql.engines.views.publisher import ROWS
 from odradek.sql.engines.views.topology import RunnableView
 from odradek.sql.errors import IncompleteChange
 from odradek.sql.faults import INCOMPLETE, Finding
+from odradek.sql.language.catalog.model import Source
+from odradek.sql.language.formats.codecs import Formats
+from odradek.sql.libraries import has_column_libraries
 from odradek.sql.runtime.circuits.election import EMBEDDED_CLIENT
 from odradek.sql.runtime.circuits.preparation import create_staging_topic
 from odradek.sql.runtime.databases.source_catalogs import SourceCatalogs
@@ -64,6 +67,7 @@ from odradek.streams.runtime.status import distinct_warnings, dropped_by_reason
 from odradek.streams.runtime.time_sharing import TimeAccount
 from odradek.streams.runtime.worker import Worker
 from odradek.streams.settings import StreamsSettings
+from odradek.streams.topology.nodes import ReadAhead
 
 log = logging.getLogger("odradek.sql")
 
@@ -137,7 +141,17 @@ def build_query(
     if isinstance(plan, ViewQueryPlan):
         staging_topic = None if deployment.phase == "LIVE" else deployment.staging_topic
         return plan.build(deployment.application_id, streams, environment, log=on_failure, staging_topic=staging_topic)
+    environment = replace(environment, open_read_ahead=_open_read_ahead)
     return build(plan, deployment.application_id, streams, environment, log=on_failure, realignments=realignments)
+
+
+def _open_read_ahead(source: Source, used: Collection[str] | None, formats: Formats) -> ReadAhead | None:
+    """Only a backlog loads NumPy and pyarrow."""
+    if source.value_format.name not in ("JSON", "AVRO") or not has_column_libraries():
+        return None
+    from odradek.sql.engines.adhoc.read_ahead import open_read_ahead
+
+    return open_read_ahead(source, used, formats)
 
 
 @final
