@@ -13,6 +13,7 @@ import sys
 import time
 from collections import Counter, defaultdict
 
+from odradek.sql.engines.views import reader
 from tests.sql.engines.views.comparison import processes, replaced, shared, shuffled, simulated
 from tests.sql.engines.views.comparison.large import large_case
 from tests.sql.engines.views.comparison.oracle import differences, expected_rows
@@ -46,7 +47,10 @@ def main():
     parser.add_argument("--views", nargs="+", help="run only these views, such as v3 or q17")
     parser.add_argument("--examples", type=int, default=1, help="the examples to show for each symptom")
     parser.add_argument("--tries", type=int, default=60, help="the attempts to shrink an example")
+    parser.add_argument("--columns", action="store_true", help="read even a single record in columns")
     options = parser.parse_args()
+    if options.columns:
+        reader.COLUMN_RECORDS_MIN = 1
     logging.disable(logging.WARNING)
     gc.freeze()
     gc.set_threshold(100_000)
