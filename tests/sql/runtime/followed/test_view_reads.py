@@ -14,6 +14,7 @@ from odradek.sql.runtime.followed import rounds, source_follower
 from odradek.sql.serving.reads import fresh_reads, statement_tables, versions_at_hand
 from tests.access.cluster import acl
 from tests.sql.runtime.followed.test_followed_tables import platform as platform
+from tests.sql.runtime.followed.test_reused_own_writes import unpublished as unpublished
 from tests.sql.runtime.followed.test_versions import POSITION, Bank
 from tests.support.polling import eventually, wait_until
 
@@ -161,6 +162,44 @@ def test_given_position_needs_no_barrier_for_a_view(bank, monkeypatch):
     bank.client.execute("PAUSE invoiced")
     with pytest.raises(psycopg.errors.ObjectNotInPrerequisiteState, match="cannot include the latest writes"):
         bank.client.execute(LOOKUP)
+
+
+def test_read_of_own_writes_waits_for_the_circuit_only_if_the_view_is_behind(bank, unpublished, monkeypatch):
+    compute, await_rows, waits = ViewWork.advance, fresh_reads.FreshReads.await_rows, []
+    may_compute = threading.Event()
+    monkeypatch.setattr(ViewWork, "advance", lambda *arguments: (may_compute.wait(), compute(*arguments))[-1])
+    monkeypatch.setattr(
+        fresh_reads.FreshReads, "await_rows", lambda *arguments: (may_compute.set(), waits.append(1), await_rows(*arguments))[-1]
+    )
+    bank.client.execute("SET ksql.query.read.your.writes.timeout.ms = 600000")
+    try:
+        for number in (2, 3, 4):
+            may_compute.clear()
+            unpublished += bank.transaction(number)
+            assert bank.client.execute(LOOKUP).fetchall() == [(number,)]
+            # A busy machine can let a clearance expire, and the read then takes the ordinary route.
+            wait_counts = []
+            while 0 not in wait_counts and len(wait_counts) < 50:
+                waits.clear()
+                assert bank.client.execute(LOOKUP).fetchall() == [(number,)]
+                wait_counts.append(len(waits))
+            assert 0 in wait_counts
+    finally:
+        may_compute.set()
+    bank.client.execute("PAUSE invoiced")
+    with pytest.raises(psycopg.errors.ObjectNotInPrerequisiteState, match="cannot include the latest writes"):
+        bank.client.execute(LOOKUP)
+
+
+def test_read_of_own_writes_advances_the_clock_of_a_view(bank, unpublished):
+    bank.client.execute("CREATE MATERIALIZED VIEW due AS SELECT id, cents FROM lines WHERE to_timestamp(cents) < now()")
+    bank.client.execute("CREATE MATERIALIZED VIEW dunned AS SELECT id, cents FROM due; REFRESH MATERIALIZED VIEW dunned")
+    circuits = bank.platform.engine.queries.circuits
+    views = circuits.of(circuits.serving("DUNNED"))
+    for _ in range(10):
+        earlier_frame = views.front
+        assert bank.client.execute("SELECT cents FROM dunned WHERE id = 1").fetchall() == [(1,)]
+        assert views.front is not earlier_frame
 
 
 def test_view_stays_readable_while_its_follower_fails(bank, monkeypatch):

@@ -171,6 +171,13 @@ class Circuit:
         """Whether the view is in the last frame that has settled."""
         return self._settled is not None and self._is_in(view, self._settled)
 
+    def is_current(self, name: str) -> bool:
+        """Whether a new frame would not change this view, because it is at the follower's commit and does not read the clock."""
+        view, settled = self._live.get(name), self._settled
+        if view is None or settled is None or settled is not self._schedule.front or self._needs_frame():
+            return False
+        return all(self._is_in(member, settled) and not member.uses_clock for member in (view, *view.ancestors))
+
     async def version_with(self, wanted: Wanted, *, age_ms_max: float, timeout_s: float, at_least: ReadPosition = START) -> Found:
         """Like `SourceFollower.version_with`. A view that cannot reach that commit in time is returned as detached, if it has rows."""
         deadline_s = self._loop.time() + timeout_s

@@ -13,6 +13,7 @@ from typing import Final, TypeVar, final
 from odradek.changes.structure import DataType
 from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.databases import DatabaseSource
+from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.expressions.standard_casts import UntypedParameter
 from odradek.sql.language.functions.registry import Functions
 from odradek.sql.language.functions.standard.text_forms import type_name
@@ -204,10 +205,10 @@ class Backend:
             return None
         return None if any(name.upper() in text.upper() for name in self._temporary.views) else statement.query
 
-    async def await_own_writes(self, query: Query, *, reads_views: bool) -> None:
+    async def await_own_writes(self, query: Query, sources: Sequence[Source]) -> None:
         """For a result of `repeatable_query`. This can change the `binding_context`."""
         searched = self._searched_sources(statements.QueryStatement(query))
-        await self._session.await_all_own_writes(query, searched, reads_views=reads_views)
+        await self._session.await_all_own_writes(query, searched, sources)
 
     # Prepared statements and portals
 

@@ -152,8 +152,7 @@ class ReusedPlans:
         """Return the response without ReadyForQuery, or None to decline. Raises SqlError."""
         run, self._waiting = self._waiting, None
         assert run is not None, "a request is waiting"
-        reads_views = any(source.upstream is None for source in run.plan.read.sources)
-        await self._backend.await_own_writes(run.plan.query, reads_views=reads_views)
+        await self._backend.await_own_writes(run.plan.query, run.plan.read.sources)
         response = self._response(run, has_waited=True) if self._backend.binding_context() == self._context else None
         if response is not None:
             run.shape.vain_waits = 0

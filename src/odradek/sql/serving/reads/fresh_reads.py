@@ -145,6 +145,12 @@ class FreshReads:
         database = self._services.state.catalog.databases.get(names.pop() or "")
         return not names and database is not None and _has_position(self._services.followers.of(database), permissions.versions)
 
+    def is_current(self, view: Source) -> bool:
+        """Whether a circuit has this view at its follower's commit. After `await_sources`, such a view needs no `await_rows`."""
+        database = self._services.state.catalog.databases.get(self._versioning_source(view) or "")
+        circuit = None if database is None else self._queries.circuits.find(database)
+        return circuit is not None and circuit.is_current(view.name)
+
     def _versioning_source(self, source: Source) -> str | None:
         """The name of the database source whose versions have a table or a view. A read waits for a view's pending replacement."""
         if source.view is None:

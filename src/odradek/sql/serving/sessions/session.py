@@ -286,13 +286,16 @@ class EngineSession:
         finally:
             self._own_writes_deadline_s = None
 
-    async def await_all_own_writes(self, query: Query, searched: Sequence[DatabaseSource], *, reads_views: bool) -> None:
-        """Wait as a query does, for a caller that runs its plan itself."""
-        settings = self.settings
+    async def await_all_own_writes(self, query: Query, searched: Sequence[DatabaseSource], sources: Sequence[Source]) -> None:
+        """Wait as a query does, for a caller that runs its plan itself. `sources` are those of the plan."""
+        settings, state, fresh = self.settings, self._services.state, self._parts.clients.fresh
         deadline_s = await self._await_own_writes(query, settings, searched)
-        if reads_views:
+        views = [source for source in sources if source.upstream is None]
+        # A command may have moved a view into a circuit whose follower was not awaited.
+        is_same_state = state is self._services.state
+        if not all(is_same_state and fresh.is_current(view) for view in views):
             with as_sql_errors():
-                await self._parts.clients.fresh.await_rows(query, self.permissions, settings, deadline_s)
+                await fresh.await_rows(query, self.permissions, settings, deadline_s)
 
     def _admit(self, statement: s.Statement) -> None:
         check_login(self.permissions.caller)
