@@ -52,3 +52,9 @@ def test_an_invalid_value_affects_only_its_row():
     _, encoder = encoder_of("int", ["null", "string"], "string")
     columns = RecordColumns(5, {"f0": [1, 2**31, True, 2, 3], "f1": ["a", "b", "c", "\ud800", None]}, {"f2": "z"})
     assert encoder.encode(b"", columns) == [b"\2\2\2a\2z", None, None, None, b"\6\0\2z"]
+
+
+def test_column_of_booleans_accepts_no_number():
+    _, encoder = encoder_of("boolean")
+    assert encoder.encode(b"", RecordColumns(2, {"f0": [True, False]})) == [b"\1", b"\0"]
+    assert encoder.encode(b"", RecordColumns(2, {"f0": [True, 0]})) == [b"\1", None]

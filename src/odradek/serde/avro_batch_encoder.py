@@ -1,7 +1,7 @@
 """Encodes many values of one Avro schema column by column, with the same bytes as `avro_encoder`.
 
-A field that is equal in all values is encoded once. Integers, strings and decimals have loops for whole columns, and any other column
-passes through `avro_encoder` value by value. The result is None for a value that needs the general path, which reports all errors.
+A field that is equal in all values is encoded once. Booleans, integers, strings and decimals have loops for whole columns, and any other
+column passes through `avro_encoder` value by value. The result is None for a value that needs the general path, which reports all errors.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from decimal import Decimal
 from functools import cache, partial
-from itertools import chain, islice, repeat
+from itertools import chain, compress, islice, repeat
 from operator import itemgetter
 from types import NoneType
 from typing import Any, Final, final
@@ -80,6 +80,8 @@ class BatchEncoder:
                 return partial(_records, {entry["name"]: self._encoder(entry["type"], depth + 1) for entry in schema["fields"]})
             case "array", None:
                 return partial(_arrays, self._encoder(schema["items"], depth + 1))
+            case "boolean", None:
+                return partial(_booleans, encode_value)
             case "int" | "long" as kind, None:
                 return partial(_integers, _INTEGER_LIMITS[kind], encode_value)
             case "string", None:
@@ -116,7 +118,7 @@ def _declined(values: Batch, _: set[type]) -> _Parts:
 
 def _selected(encoder: _Encoder, values: Sequence[Any], flags: Sequence[bool], prefix: bytes, otherwise: bytes | None) -> _Parts:
     """Encode only the values whose flag is set."""
-    chosen = [value for value, flag in zip(values, flags, strict=True) if flag]
+    chosen = list(compress(values, flags))
     encoded = iter(_joined([prefix, *_parts(encoder, chosen)], len(chosen)) if chosen else ())
     return [[next(encoded) if flag else otherwise for flag in flags]]
 
@@ -145,9 +147,8 @@ def _columns_of(records: Sequence[dict[str, Any]], names: Sequence[str]) -> Sequ
     if set(map(len, records)) != {len(names)}:
         return None
     try:
-        if len(names) < 2:
-            return [[record[name] for record in records] for name in names]
-        return list(zip(*map(itemgetter(*names), records), strict=True))
+        # Transposing with `zip` would allocate a tuple and an iterator for each record, which the garbage collector then scans.
+        return [list(map(itemgetter(name), records)) for name in names]
     except KeyError:
         return None
 
@@ -177,6 +178,12 @@ def _arrays(item: _Encoder, values: Sequence[Any], classes: set[type]) -> _Parts
 
 def _is_constant(values: Sequence[Any]) -> bool:
     return bool(values[0] == values[-1]) and values.count(values[0]) == len(values)
+
+
+def _booleans(encode_value: FastEncoder, values: Sequence[Any], classes: set[type]) -> _Parts:
+    if classes == {bool}:
+        return [[b"\1" if value else b"\0" for value in values]]
+    return [list(map(encode_value, values))]
 
 
 def _integers(limit: int, encode_value: FastEncoder, values: Sequence[Any], classes: set[type]) -> _Parts:

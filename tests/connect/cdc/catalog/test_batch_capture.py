@@ -74,6 +74,8 @@ def pairs(monkeypatch):
     monkeypatch.setattr(WalRecords, "_note_routine", note_routine)
     monkeypatch.setattr(BatchConversion, "of_records", compare_records)
     monkeypatch.setattr(chunk_rows, "convert_chunk", compare_chunk)
+    monkeypatch.setattr(chunk_rows, "SLICE_ROWS", 17)
+    monkeypatch.setattr("odradek.connect.cdc.postgres.copy_out.SPLIT_BYTES", 1_000)
     return found
 
 

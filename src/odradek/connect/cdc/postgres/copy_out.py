@@ -16,6 +16,8 @@ from odradek.connect.cdc.common.incremental import UnreadableTable
 
 # Connection errors, conflicts, exhausted resources, a timeout or shutdown, and a lock that is not available.
 _TRANSIENT_STATES: Final = ("08", "40", "53", "57", "55P03")
+# Rows are split in pieces of about this size, whose cells stay in the CPU's cache.
+SPLIT_BYTES: Final = 128 << 10
 _NULL: Final = "\\N"
 # COPY TO writes no octal or hexadecimal escapes.
 _ESCAPE: Final = re.compile(r"\\(.)")
@@ -65,10 +67,18 @@ def _check(result: pq.abc.PGresult) -> None:
 
 def columns_of(data: bytearray, width: int) -> list[Sequence[str | None]]:
     """Split whole rows with `width` values each."""
-    text = data.decode()
-    cells = text.replace("\n", "\t").split("\t")
-    columns = [cells[index:-1:width] for index in range(width)]
-    return list(map(_unescaped, columns)) if "\\" in text else [*columns]
+    columns: list[list[str | None]] = [[] for _ in range(width)]
+    start = 0
+    while start < len(data):
+        end = data.find(b"\n", start + SPLIT_BYTES) + 1 or len(data)
+        text = data[start:end].decode()
+        cells = text.replace("\n", "\t").split("\t")
+        has_escapes = "\\" in text
+        for index, column in enumerate(columns):
+            values = cells[index:-1:width]
+            column.extend(_unescaped(values) if has_escapes else values)
+        start = end
+    return [*columns]
 
 
 def _unescaped(column: list[str]) -> Sequence[str | None]:

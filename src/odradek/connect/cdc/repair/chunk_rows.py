@@ -22,6 +22,8 @@ from odradek.connect.tasks.source_writing import Row, large_rows
 
 # An event with two images of a row stays within this multiple of the row's text, also in JSON.
 _REPEAT_SIZE_FACTOR: Final = 4
+# A chunk is converted in slices, whose intermediate values stay in the CPU's cache.
+SLICE_ROWS: Final = 1_024
 
 
 class EventForm(Enum):
@@ -117,13 +119,20 @@ def _serialized(batches: BatchConversion, chunk: ColumnChunk, sample: ConnectRec
     # Connect loads fastavro only for a connector that writes Avro.
     from odradek.serde.avro_batch_encoder import RecordColumns
 
-    builder, count = chunk.builder, chunk.row_count
-    if sample.value_schema is not builder.schema:
+    if sample.value_schema is not chunk.builder.schema:
         return None
-    keys, fields = builder.convert_columns(chunk.columns)
     images = ("before", "after") if form is EventForm.REPEAT else ("after",)
-    events = RecordColumns(count, dict.fromkeys(images, RecordColumns(count, fields)), sample.value)
-    try:
-        return batches.of_columns(sample, RecordColumns(count, keys), events, sample.value["ts_ms"])
-    except (DataError, RetriableError):
-        return None  # the general path retries, or reports the error
+    rows: list[Row] = []
+    for start in range(0, chunk.row_count, SLICE_ROWS):
+        columns = [column[start : start + SLICE_ROWS] for column in chunk.columns]
+        count = len(columns[0])
+        keys, fields = chunk.builder.convert_columns(columns)
+        events = RecordColumns(count, dict.fromkeys(images, RecordColumns(count, fields)), sample.value)
+        try:
+            serialized = batches.of_columns(sample, RecordColumns(count, keys), events, sample.value["ts_ms"])
+        except (DataError, RetriableError):
+            return None  # the general path retries, or reports the error
+        if serialized is None:
+            return None
+        rows += serialized
+    return rows
