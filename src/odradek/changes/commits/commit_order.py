@@ -183,9 +183,11 @@ class CommitOrder:
             self.gap_ms = self.newest_ms
             return
         numbered = []
+        # `_replace` would take three times as long as a new event.
         for number, event in enumerate(events, self._numbers[partition]):
-            place = partition.partition, event.offset + 1, b"row" if event.version else b""
-            numbered.append(event._replace(offset=number, key=_KEY_PREFIX + event.key, version=place))
+            offset, written_ms, kind, transaction, lsn, order, source_ms, key, has_row = event
+            place = partition.partition, offset + 1, b"row" if has_row else b""
+            numbered.append(Event(number, written_ms, kind, transaction, lsn, order, source_ms, _KEY_PREFIX + key, place))
         self.offsets[partition] = next_offset
         self._numbers[partition] += len(events)
         self._sequencer.arrivals.add_events(self._next_arrival(), self._steps[partition.topic], Events(partition.partition, "", numbered))
@@ -193,15 +195,14 @@ class CommitOrder:
     def add_boundaries(self, boundaries: Sequence[Boundary], next_offset: int, last_commits: Mapping[str, tuple[int, int]]) -> None:
         """`last_commits` has the number and the timestamp of the last END record among them, for each of the database's sequences."""
         numbered = []
-        for boundary in boundaries:
-            counts = boundary.counts
+        for offset, written_ms, transaction, source_ms, counts, is_unsettled in boundaries:
             if counts is not None:
                 self.transaction_count += 1
-                self._ends.append((boundary.transaction, boundary.offset))
-                if boundary.written_ms <= self.horizon_ms:
+                self._ends.append((transaction, offset))
+                if written_ms <= self.horizon_ms:
                     counts = dict.fromkeys(counts, 0)
-            numbered.append(boundary._replace(offset=boundary.offset - self._first_boundary, counts=counts))
-            self.newest_ms = max(self.newest_ms, boundary.written_ms)
+            numbered.append(Boundary(offset - self._first_boundary, written_ms, transaction, source_ms, counts, is_unsettled))
+            self.newest_ms = max(self.newest_ms, written_ms)
         self.offsets[self._boundaries] = next_offset
         # The last one counts even if it is smaller, because a restored database uses its positions again.
         self._last_commits.update(last_commits)
@@ -225,9 +226,9 @@ class CommitOrder:
         sequencer = self._sequencer
         while True:
             batch = sequencer.take()
-            for step, key, place in batch.items:
-                if key != VERSIONS_KEY:
-                    self._released[TopicPartition(self._topics[step], place[0])] = place[1]
+            last_offsets = {(step, place[0]): place[1] for step, key, place in batch.items if key != VERSIONS_KEY}
+            for (step, number), offset in last_offsets.items():
+                self._released[TopicPartition(self._topics[step], number)] = offset
             held_steps = sequencer.held_steps()
             for partition in self._released:
                 if self._steps[partition.topic] not in held_steps:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
 from typing import Any, Final, NamedTuple, final
 
 from odradek.changes.channels import FILL_VALUES, REPAIR_HEADER, UNSETTLED_HEADER
@@ -36,7 +35,7 @@ class EventOrigins:
         events: list[Event] = []
         merged_kind = None
         for record in records:
-            kind = _repair_kind(record)
+            kind = _repair_kind(record) if record.headers else None
             if kind is None:
                 events.append(self._event(record))
             elif kind == merged_kind:
@@ -49,12 +48,13 @@ class EventOrigins:
     def _event(self, record: ConsumerRecord) -> Event:
         if record.value is None:
             return _outside_transaction(record, items.TOMBSTONE)
-        # The table's writer reports an invalid record.
-        with suppress(self._format_error, *_INVALID):
+        try:
             event: Any = self._decode(record.value, record.headers)
             if event.get("transaction"):
                 origin = items.place_in_transaction(event)
                 return Event(record.offset, record.timestamp_ms, items.CHANGE, *origin, record.key or b"", event.get("after") is not None)
+        except (self._format_error, *_INVALID):
+            pass  # the table's writer reports an invalid record
         # A sequencer would wait for the end of a snapshot's rows. The follower knows from the catalog that it has ended.
         return _outside_transaction(record, items.CHANGE)
 
@@ -90,7 +90,7 @@ class Boundaries:
             for header in record.headers:
                 if header.key == UNSETTLED_HEADER and header.value:
                     self.unsettled_ms[header.value.decode(errors="replace").strip('"')] = record.timestamp_ms
-            with suppress(self._format_error, *_INVALID):
+            try:
                 value: Any = self._decode(record.value or b"", record.headers)
                 counts = None
                 if value["status"] != "BEGIN":
@@ -99,4 +99,6 @@ class Boundaries:
                         last_commits[sequence] = number, record.timestamp_ms
                 source_ms = int(value.get("ts_ms") or 0)
                 boundaries.append(Boundary(record.offset, record.timestamp_ms, transaction_id(value["id"]), source_ms, counts, False))
+            except (self._format_error, *_INVALID):
+                continue
         return boundaries, last_commits
