@@ -71,7 +71,7 @@ log = logging.getLogger("odradek.streams")
 _TURN_S: Final = 0.05
 _RECORDS_PER_TURN_MAX: Final = 2_000
 # The same for an application that batches its backlog, which can process a record in less time than its share of a turn takes.
-_BACKLOG_RECORDS_PER_TURN_MAX: Final = 16_384
+_BACKLOG_RECORDS_PER_TURN_MAX: Final = 8_192
 # The poll timeout while a task waits for something other than records.
 _SHORT_POLL_S: Final = 0.01
 # A smaller lag can be just the records that arrived during the last fetch or commit.

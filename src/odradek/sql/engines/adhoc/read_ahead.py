@@ -7,11 +7,13 @@ a dict instead of decoding it. A value that is not in the dict, such as a malfor
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
+from contextlib import suppress
 from itertools import repeat
 from typing import Any, final
 
 import pyarrow as pa
 
+from odradek.serde.errors import RegistryError
 from odradek.sql.engines.adhoc.arrays import binary_array
 from odradek.sql.engines.adhoc.bulk_decoding import ValueDecoder, decoded_runs, has_id_headers, has_scalar_array, value_decoder
 from odradek.sql.language.catalog.model import Source
@@ -48,8 +50,10 @@ class _ValueRows:
             # The same bytes could then have two schemas.
             return ()
         pairs: list[tuple[bytes, Row]] = []
-        for _, decoded in decoded_runs(records, self._decode):
-            pairs += decoded or ()
+        # The reader meets the same error at its record, where the query's handler gets it.
+        with suppress(RegistryError):
+            for _, decoded in decoded_runs(records, self._decode):
+                pairs += decoded or ()
         return pairs
 
     def _decode(self, records: Sequence[RawRecord]) -> Iterable[tuple[bytes, Row]] | None:

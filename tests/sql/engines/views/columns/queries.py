@@ -83,7 +83,7 @@ class Queries:
         return f"{self._prefix}k" if self._has_key and self._rng.random() < 0.2 else self._value()
 
     def _aggregate(self):
-        number = self._pick("integer", "integer", "wide", "double", "double", "decimal")
+        number = self._pick("integer", "integer", "wide", "double", "double", "double", "decimal")
         ordered = self._pick(*(kind for kind in KINDS if kind not in ("boolean", "bytes")))
         usual = (
             "COUNT(*)",

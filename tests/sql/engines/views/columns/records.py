@@ -65,6 +65,8 @@ JSON_FAULTS = (
 )
 WRONG_VALUES = ("5", "abc", 1.5, 2.0, 7, -1, 2**31, 2**63, -(2**63) - 1, 10**400, True, [], {"a": 1}, "2021-02-30", "2021-03-28T24:00:00Z")
 WRONG_VALUES += ("2021-03-28 01:00", "2021-02-29T00:00:00Z", "2021-03-28T01:00:00.1234567Z", "2021-03-28T01:00:00+23:59", "infinity")
+# A pair selects the branch of a union, which keeps fastavro from checking the value.
+OUT_OF_RANGE = (("t", 300_000_000_000_000), ("t", 2**62), ("t", -(2**63)), ("a", 2**31 - 1), ("a", ("int", 2**40)), ("i", ("int", 2**40)))
 # The declaration of a stream's key column, and its format.
 KEYS = (None, None, ("STRING", "KAFKA"), ("BIGINT", "KAFKA"), ("STRING", "JSON"), ("BIGINT", "AVRO"))
 
@@ -138,7 +140,9 @@ class Values:
 
     def _avro(self, row, headers, is_faulty):
         rng = self._rng
-        fault = rng.choice(("short", "long", "id", "header", "narrow", "text", "utf-8", "empty")) if is_faulty else None
+        fault = rng.choice(("short", "long", "id", "header", "narrow", "text", "utf-8", "empty", "range", "range")) if is_faulty else None
+        if fault == "range":
+            row = row | dict([rng.choice(OUT_OF_RANGE)])
         version = {"narrow": 2, "text": 3}.get(fault, int(self._has_versions and rng.random() < 0.3))
         schema_id, schema = self._schemas[version]
         out = io.BytesIO()

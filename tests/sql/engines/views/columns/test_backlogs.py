@@ -11,7 +11,9 @@ from decimal import Decimal, localcontext
 import numpy as np
 import pytest
 
+from odradek.serde.errors import RegistryUnreachable
 from odradek.sql.engines.adhoc import json_fields
+from odradek.sql.engines.adhoc.read_ahead import open_read_ahead
 from odradek.sql.engines.views.columns import routes
 from odradek.sql.engines.views.columns.groups import Groups
 from odradek.sql.engines.views.columns.states import _double_sums
@@ -19,6 +21,7 @@ from odradek.sql.engines.views.reader import COLUMN_RECORDS_MIN
 from odradek.sql.language.functions.java_numbers import EXACT
 from odradek.sql.language.functions.registry import Functions
 from odradek.sql.language.functions.user_functions import scalar_function
+from odradek.sql.testing.engine import MemoryEngine
 from odradek.streams.testing.driver import TopicRecord
 from tests.sampling import random_seed
 from tests.sql.engines.views.circuits import RunningView
@@ -116,3 +119,14 @@ def test_sums_of_doubles_have_the_digits_of_exact_sums():
         sums = _double_sums(np.array(values), Groups(np.array(numbers), np.arange(4)))
         # The pieces always reach up to 1, so tiny values need too many.
         assert (sums is None) if exponent < -200 else list(map(str, sums)) == list(map(str, expected)), f"seed {seed}: {values}"
+
+
+def test_a_registry_error_is_left_to_the_reader_of_a_persistent_query(monkeypatch):
+    def unreachable(schema_id):
+        raise RegistryUnreachable("the registry is down")
+
+    engine = MemoryEngine()
+    engine.run("CREATE STREAM s (n BIGINT) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='AVRO')")
+    read_ahead = open_read_ahead(engine.catalog.source("S"), None, engine.formats)
+    monkeypatch.setattr(engine.registry, "schema", unreachable)
+    assert list(read_ahead([TopicRecord("s", 0, 0, 0, None, b"\0\0\0\0\1\2\2", ())])) == []

@@ -34,7 +34,7 @@ ITEM_BYTES: Final = 128
 # The keys of the next batch may repeat less than those of the last one.
 _ITEMS_PER_ROW_MIN: Final = 0.25
 # Other views can take a turn after this many items.
-_ITEMS_PER_DELIVERY: Final = 8_192
+_ITEMS_PER_DELIVERY: Final = 4_096
 
 
 @final
