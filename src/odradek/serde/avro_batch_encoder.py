@@ -147,7 +147,6 @@ def _columns_of(records: Sequence[dict[str, Any]], names: Sequence[str]) -> Sequ
     if set(map(len, records)) != {len(names)}:
         return None
     try:
-        # Transposing with `zip` would allocate a tuple and an iterator for each record, which the garbage collector then scans.
         return [list(map(itemgetter(name), records)) for name in names]
     except KeyError:
         return None

@@ -38,8 +38,8 @@ OFFSETS_FILE: Final = "offset.storage.file.filename"
 OFFSETS_FILE_DEFAULT: Final = "connect.offsets"
 GROUP: Final = "group.id"
 # The GC threshold for generation 0. Records are allocated by the thousand, so Python's default of 700 would scan each several times and
-# free nothing. It exceeds the objects of one poll or chunk of a CDC source, so those are freed without any scan.
-YOUNG_OBJECTS: Final = 100_000
+# free nothing.
+YOUNG_OBJECTS: Final = 20_000
 
 
 def run_worker(options: argparse.Namespace, on_serving: Callable[[str], None] | None = None) -> int:
