@@ -10,7 +10,7 @@ import pytest
 from msgspec import DecodeError
 
 from odradek.sql.engines.views import compute_task, publisher
-from odradek.sql.engines.views.encoding import unpack
+from odradek.sql.engines.views.encoding import pack, unpack
 from odradek.sql.engines.views.operators import input_buffers, standard_sums
 from odradek.sql.engines.views.operators.accumulators import Accumulators
 from odradek.sql.engines.views.operators.result import KeyedResult
@@ -77,7 +77,9 @@ def open_view(query, partitions, seed):
 
 def stored(view, read_state=bytes):
     state = {key: read_state(value) for key, value in view.compacted(STATE).items()}
-    return view.compacted("out"), view.compacted(ROWS), state, view.warnings()
+    stores = [task.stores["rows"] for (topic, _), task in sorted(view.tasks.items()) if topic == REPARTITION]
+    entries = [store.synced().scan(b"", None, 1_000) for store in stores]
+    return view.compacted("out"), view.compacted(ROWS), state, entries, view.warnings()
 
 
 def without_trailing_zeros(data):
@@ -162,6 +164,17 @@ def test_steps_run_before_the_commit_when_the_buffers_are_full(limit, monkeypatc
     view.step()
     assert view.waiting[REPARTITION, 0]
     assert sorted(view.rows()) == [(key, f"{95 + key:03}") for key in range(5)]
+
+
+def test_serialized_write_replaces_what_the_cache_has_read_or_written():
+    task = RunningView("SELECT id, x FROM a", 1).tasks[REPARTITION, 0]
+    store = task.stores["rows"]
+    assert store.get((1,)) is None
+    store.put((2,), (20,))
+    store.write_serialized([pack((1,)), pack((2,))], [pack((10,)), None], 5)
+    store.flush()
+    assert (store.read((1,)), store.read((2,))) == (((10,), 5), None)
+    assert [record[2:4] for record in task.take_output()] == [(pack((2,)), pack((20,))), (pack((1,)), pack((10,))), (pack((2,)), None)]
 
 
 def test_sum_of_integers_has_the_digits_of_the_general_sum():
