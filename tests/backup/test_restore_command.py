@@ -8,10 +8,12 @@ import msgspec
 import pytest
 
 from odradek.backup import restore as library
-from odradek.backup.histories import histories_in
-from odradek.backup.names import POINT, ObjectName
+from odradek.backup.errors import BackupError
+from odradek.backup.histories import choose_point, histories_in
+from odradek.backup.names import POINT, ObjectName, parse_name
 from odradek.backup.original_check import has_advanced, observation_ms, replaced_histories
 from odradek.backup.reader import HistoryReader
+from odradek.cli.backup.restore import point_time
 from odradek.cli.node.security_folder import complete_folder, current_secret, security_folder_of
 from odradek.cli.problems import ExitCode
 from odradek.storage.files.filesystem import RealFileSystem
@@ -60,6 +62,48 @@ def test_time_selects_the_point_and_nothing_else_changes(restore, backup, tmp_pa
     assert len(log_of(tmp_path / "first")) < SIZE < 50 * SIZE < len(log_of(tmp_path / "last"))
     assert sorted(path.name for path in tmp_path.iterdir()) == ["first", "last"]
     assert files_in(backup.folder) == before
+
+
+def test_printed_times_select_their_points(restore, backup):
+    points = sorted(parse_name(str(path.relative_to(backup.folder))) for path in backup.folder.glob(f"*/*/*.{POINT}"))
+    expected_ms = [points[0].time_ms, points[-1].time_ms]
+
+    listed = run_line(f"odradek backup list {backup.folder}").out.splitlines()[1].split()[1:3]
+    verified = re.search(r"from (.+) to (.+)", run_line(f"odradek backup verify {backup.folder}").out).groups()
+    earliest = re.search(r"its first is from (.+)", restore("--data new --at 2001-01-01T00:00Z").err)[1]
+
+    assert [point_time(text).position.timestamp_ms for text in listed] == expected_ms
+    assert (list(verified), earliest) == (listed, listed[0])
+    assert f"point: {earliest}," in restore(f"--data new --dry-run --at {earliest}").out
+
+
+def test_new_cluster_in_the_bucket_does_not_hide_the_lost_one():
+    """A service manager has started the usual `odradek up --backup-to` on an empty disk."""
+    lost, empty, restored = (
+        ObjectName(history, 1, "0" * 12, POINT, time_ms) for history, time_ms in (("lost/0", 1_000), ("empty/0", 2_000), ("new/70", 3_000))
+    )
+    histories = histories_in((str(name), 1) for name in (lost, empty))
+
+    with pytest.raises(BackupError, match=r"--history: empty/0 \(from .*\), lost/0 \(from "):
+        choose_point(histories, None)
+    assert [choose_point(histories, 1_500), choose_point(histories, None, "lost"), choose_point(histories, None, "empty")] == [
+        lost,
+        lost,
+        empty,
+    ]
+    assert choose_point(histories_in((str(name), 1) for name in (lost, empty, restored)), None) == restored
+
+
+def test_earlier_damage_does_not_keep_verify_from_restoring_the_last_point(tmp_path):
+    bucket = tmp_path / "bucket"
+    write_bucket(bucket)
+    (history,) = bucket.glob("*/*")
+    # A point of a writer that has lost its lease. No later point needs it.
+    (history / f"{1:012}-{'0' * 12}-1000-0.{POINT}").write_bytes(b"damaged")
+
+    ran = run_line(f"odradek backup verify {bucket} --restore")
+
+    assert (ran.code, "restored the point of" in ran.out) == (ExitCode.REFUSED, True), ran
 
 
 @pytest.mark.parametrize(

@@ -14,6 +14,7 @@ from odradek.cli.problems import ExitCode
 from odradek.serde import RegistryClient, Schema
 from odradek.testing import Kafka
 from tests.backup.commands import back_up
+from tests.backup.restore_buckets import write_bucket
 from tests.support.polling import wait_until
 
 UNKNOWN_SCHEMA = b"\0\0\0\0\x63"
@@ -68,6 +69,16 @@ def test_application_continues_in_a_restored_topic(tmp_path, capsys):
             record = wait_until(lambda consumer=consumer: consumer.poll(0.1))
             consumer.close()
             assert (record.offset(), record.value(), record.headers()) == (1, prefix + b"b", [("till", b"7")])
+
+
+def test_damaged_object_is_reported_with_the_remedy(tmp_path, capsys):
+    write_bucket(tmp_path)
+    max(tmp_path.glob("*/*/*.point")).write_bytes(b"damaged")
+
+    with Kafka() as kafka:
+        assert main(["backup", "restore", str(tmp_path), "--topic", "orders", "-b", kafka.bootstrap]) == ExitCode.REFUSED
+
+    assert "`odradek backup verify` shows which points are intact" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(

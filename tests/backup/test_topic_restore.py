@@ -1,6 +1,7 @@
 """One topic comes back into a running cluster, with its records, settings and groups."""
 
 import asyncio
+import re
 from contextlib import asynccontextmanager
 
 import pytest
@@ -12,6 +13,7 @@ from odradek.backup.topic.groups import HAS_MEMBERS, HAS_OFFSETS
 from odradek.backup.topic.points import Points
 from odradek.backup.topic.restore import WRITING, Request, TopicRestore
 from odradek.base.identifiers import TopicPartition
+from odradek.cli.backup.restore import point_time
 from odradek.client.admin.core.topic_calls import NewTopic
 from tests.backup.site import Site
 from tests.broker.standby.pair import ORDERS, numbered, values_in, write
@@ -304,15 +306,42 @@ def test_point_before_a_recreation_can_be_chosen():
             await admin.create_topics({"orders": NewTopic(1)})
             await site.next_point()
 
-        latest = await restore(site, target="old", is_dry_run=True)
-        assert latest.record_count == 0
-        assert "deleted and created again" in latest.warnings[0]
+        assert (await restore(site, target="old", at_ms=site.now_ms, is_dry_run=True)).record_count == 0
         with pytest.raises(BackupError, match="did not exist at that time"):
             await restore(site, target="old", at_ms=deleted_ms)
         with pytest.raises(BackupError, match="no point"):
             await restore(site, topic="never")
         await restore(site, target="old", at_ms=before_ms)
         assert await values_in(site.east, OLD) == ["a"]
+
+    site.run(scenario)
+
+
+def test_topic_that_a_client_has_recreated_is_not_restored_by_default():
+    """The user deletes the recreated topic, as the first error advises. The last point with that name then has the wrong topic."""
+    site = Site()
+
+    async def scenario():
+        await site.start()
+        await write(site.east, "a", "b", "c")
+        async with site.backing_up(), site.east.admin() as admin:
+            await site.next_point()
+            for values in (["stray"], []):
+                await admin.delete_topics(["orders"])
+                await admin.create_topics({"orders": NewTopic(1)})
+                await write(site.east, *values)
+                await site.next_point()
+            await admin.delete_topics(["orders"])
+            await site.next_point()
+
+        with pytest.raises(BackupError, match="deleted and created again") as raised:
+            await restore(site)
+
+        assert await topic_names(site) == set()
+        choices = re.findall(r"--at (\S+) \(up to (\d+) record", str(raised.value))
+        assert [count for _, count in choices] == ["0", "1", "3"]
+        await restore(site, at_ms=point_time(choices[-1][0]).position.timestamp_ms)
+        assert await values_in(site.east) == ["a", "b", "c"]
 
     site.run(scenario)
 

@@ -36,18 +36,22 @@ def two_states():
     """A site, and its bucket's contents before and after the first points have expired."""
     site, states = Site(), []
 
+    async def add_point():
+        await write(site.east, "b")
+        await site.next_point()
+
     async def scenario():
         await site.start()
         await write(site.east, *large("a", 60))
         async with site.backing_up(window_ms=14_000):
-            for rounds_count in (6, 14):
-                for _ in range(rounds_count):
-                    await write(site.east, "b")
-                    await site.next_point()
-                states.append(dict(site.bucket.content))
+            for _ in range(6):
+                await add_point()
+            states.append(dict(site.bucket.content))
+            while states[0].keys() <= site.bucket.content.keys():
+                await add_point()
+            states.append(dict(site.bucket.content))
 
     site.run(scenario)
-    assert states[0].keys() - states[1].keys()
     assert states[0].keys() & states[1].keys()
     return site, *states
 

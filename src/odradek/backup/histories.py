@@ -2,7 +2,7 @@
 
 A bucket has one history for each cluster that backs up to it, and another after each restore or promotion. Suppose a cluster was lost on
 Monday, and its replacement backs up to the same bucket. Then Sunday selects a point of the first history, and Tuesday one of the second.
-If two histories ran at the same time, the user must name one.
+The user must name a history if two ran at the same time, or if the later cluster was started on an empty disk instead of being restored.
 """
 
 from __future__ import annotations
@@ -11,8 +11,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
 from odradek.backup.errors import BackupError
-from odradek.backup.names import BASE, DATA, POINT, ObjectName, parse_name
-from odradek.base.units import time_text
+from odradek.backup.names import BASE, DATA, POINT, ObjectName, generation_of, parse_name, point_time_text
 from odradek.broker.tiering.stores.bucket import StoredObject
 
 
@@ -81,10 +80,21 @@ def choose_point(histories: Mapping[str, History], at_ms: int | None, history_na
         candidates += [point for point in found if at_ms is None or point.time_ms <= at_ms][-1:]
     if not candidates:
         earliest_ms = min(point.time_ms for found in points.values() for point in found)
-        raise BackupError(f"the backup has no point that early; its first is from {time_text(earliest_ms)}")
+        raise BackupError(f"the backup has no point that early; its first is from {point_time_text(earliest_ms)}")
     chosen = max(candidates, key=lambda point: point.time_ms)
     started_ms = points[chosen.history][0].time_ms
-    concurrent = sorted(point.history for point in candidates if point.time_ms >= started_ms)
+    concurrent = [point for point in candidates if point.time_ms >= started_ms]
     if len(concurrent) > 1:
-        raise BackupError(f"several clusters have written to the bucket at that time; choose with --history: {', '.join(concurrent)}")
+        raise _ambiguous("several clusters have written to the bucket at that time", concurrent, points)
+    # A restore or a promotion gives a cluster a later generation.
+    if len(candidates) > 1 and generation_of(chosen.history) == 0:
+        raise _ambiguous("the bucket's latest cluster was not restored from an earlier one, and may have started empty", candidates, points)
     return chosen
+
+
+def _ambiguous(reason: str, candidates: Iterable[ObjectName], points: Mapping[str, list[ObjectName]]) -> BackupError:
+    choices = [
+        f"{name} (from {point_time_text(points[name][0].time_ms)} to {point_time_text(points[name][-1].time_ms)})"
+        for name in sorted(point.history for point in candidates)
+    ]
+    return BackupError(f"{reason}; choose with --history: {', '.join(choices)}")

@@ -7,6 +7,7 @@
 from __future__ import annotations
 
 import re
+from datetime import UTC, datetime
 from hashlib import sha256
 from typing import Final, NamedTuple
 
@@ -55,3 +56,17 @@ def history_name(cluster_id: str, generation: int) -> str:
     """The folder of a history. Kafka accepts any text as a cluster id, but stores do not accept it in a name."""
     folder = cluster_id if _PLAIN_ID.fullmatch(cluster_id) else sha256(cluster_id.encode()).hexdigest()
     return f"{folder}/{generation}"
+
+
+def generation_of(history: str) -> int:
+    return int(history.rpartition("/")[2])
+
+
+def point_time_text(time_ms: int) -> str:
+    """The time of a point as a value for `--at`. Whole seconds would select the point before.
+
+    >>> point_time_text(1_800_000_000_042)
+    '2027-01-15T08:00:00.042Z'
+    """
+    seconds, milliseconds = divmod(time_ms, 1_000)
+    return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%S}.{milliseconds:03}Z"

@@ -19,7 +19,7 @@ import msgspec
 
 from odradek.backup.errors import BackupError
 from odradek.backup.histories import History
-from odradek.backup.names import ObjectName
+from odradek.backup.names import ObjectName, generation_of, point_time_text
 from odradek.backup.positions import partitions_of
 from odradek.backup.reader import ClusterState
 from odradek.base.identifiers import Uuid, random_uuid, uuid_to_text
@@ -71,7 +71,7 @@ class RestorePlan(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
                 if (point.time_ms, point.writer) == (self.point_ms, self.point_writer):
                     return point
         raise BackupError(
-            f"the bucket lacks the point of {time_text(self.point_ms)}, at which this restore has started. "
+            f"the bucket lacks the point of {point_time_text(self.point_ms)}, at which this restore has started. "
             "Check the URL. If the point has expired, empty the directories of all machines, and start again"
         )
 
@@ -111,7 +111,7 @@ def new_plan(
     if generation_at(now_ms) > GENERATION_MAX:
         raise BackupError(f"the clock shows {time_text(now_ms)}; set it, because the new leader epochs and ids are derived from the time")
     # A client may come from a later history than the point's, and ignores metadata with lower epochs than it has seen.
-    generations = [int(name.rpartition("/")[2]) for name in histories]
+    generations = [generation_of(name) for name in histories]
     reached = max(state.origin.generation, *generations, *(point.epoch for _, point in partitions_of(state.topics)), 0)
     brokers_count = sum(map(len, machines))
     return RestorePlan(

@@ -1,7 +1,7 @@
 """Finds the point that a topic is restored from, and reads its logs.
 
 The usual reason for a restore is a deletion, so the latest point no longer has the topic. If `orders` was deleted at 10:00:05 and the
-backup continued until 10:30, the default is the point of 10:00:00.
+backup continued until 10:30, the default is the point of 10:00:00. There is no default if several topics have had that name.
 """
 
 from __future__ import annotations
@@ -11,22 +11,23 @@ from bisect import bisect_left
 from collections.abc import AsyncIterator, Callable, Sequence
 from concurrent.futures import Executor
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from typing import Final, final
 
 from odradek.backup.batches import read_batches, retrying
 from odradek.backup.errors import BackupError, DamagedObject
 from odradek.backup.histories import choose_point, histories_in
-from odradek.backup.names import ObjectName, parse_name
+from odradek.backup.names import ObjectName, parse_name, point_time_text
 from odradek.backup.reader import ClusterState, HistoryReader
 from odradek.base.identifiers import Uuid
-from odradek.base.units import time_text
+from odradek.base.name_lists import counted
 from odradek.broker.tiering.stores.bucket import Bucket
 from odradek.records.batch import BatchHeader, iterate_batches
 from odradek.standby.snapshot import TopicSnapshot
 
-# How far before a topic's creation a predecessor with the same name is searched for. It only leads to a warning.
+# How far before a topic's creation a predecessor with the same name is searched for.
 PREDECESSOR_CATALOGS_MAX: Final = 20
+# How many topics with the same name an error offers.
+CHOICES_MAX: Final = 5
 
 
 @final
@@ -80,17 +81,25 @@ class Points:
         point = self._last_with(topic, names, len(names))
         if point is None:
             others = "; the bucket has other histories, which --history selects" if len(self._histories) > 1 else ""
-            raise BackupError(f'no point of {latest.history} up to {time_text(latest.time_ms)} has a topic "{topic}"{others}')
-        chosen_time = _exact_time(point)
+            raise BackupError(f'no point of {latest.history} up to {point_time_text(latest.time_ms)} has a topic "{topic}"{others}')
+        chosen_time = point_time_text(point.state.name.time_ms)
         notes = []
         if point.state.name != latest:
             if at_ms is not None:
                 raise BackupError(f'topic "{topic}" did not exist at that time; the last earlier point that has it is from {chosen_time}')
             notes.append(f'the latest point has no topic "{topic}", so this uses the last point that has it, from {chosen_time}')
-        if at_ms is None and (predecessor := self._predecessor(topic, point, names)):
-            earlier_time = _exact_time(predecessor)
-            notes.append(f'topic "{topic}" was deleted and created again; this is the new one, and --at {earlier_time} selects the old')
+        if at_ms is None:
+            self._reject_recreated(topic, point, names)
         return point, notes
+
+    def _reject_recreated(self, topic: str, point: Point, names: Sequence[ObjectName]) -> None:
+        """A client can recreate a deleted topic within seconds. Only the user knows which of the topics is the lost one."""
+        choices = [point]
+        while len(choices) < CHOICES_MAX and (predecessor := self._predecessor(topic, choices[-1], names)):
+            choices.append(predecessor)
+        if len(choices) > 1:
+            listed = ", ".join(_choice_text(choice, topic) for choice in choices)
+            raise BackupError(f'topic "{topic}" was deleted and created again; choose one of these topics, newest first: {listed}')
 
     def _open(self, name: ObjectName) -> Point:
         reader = HistoryReader(self._bucket, self._histories[name.history])
@@ -112,7 +121,7 @@ class Points:
         return None
 
     def _predecessor(self, topic: str, point: Point, names: Sequence[ObjectName]) -> Point | None:
-        """A client can recreate a deleted topic within seconds, and the latest point then has that empty topic."""
+        """The last point of an earlier topic with the same name."""
         found = point.topic(topic)
         assert found is not None
         topic_id = found[0]
@@ -125,7 +134,8 @@ class Points:
             return None
 
 
-def _exact_time(point: Point) -> str:
-    """A value for `--at`. Whole seconds would select the point before."""
-    seconds, milliseconds = divmod(point.state.name.time_ms, 1_000)
-    return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%S}.{milliseconds:03}Z"
+def _choice_text(point: Point, topic: str) -> str:
+    found = point.topic(topic)
+    assert found is not None
+    offsets_count = sum(partition.end - partition.start for partition in found[1].partitions)
+    return f"--at {point_time_text(point.state.name.time_ms)} (up to {counted(offsets_count, 'record')})"

@@ -17,6 +17,7 @@ from typing import Final, final
 from msgspec.structs import replace
 
 from odradek.backup.errors import BackupError
+from odradek.backup.names import point_time_text
 from odradek.backup.topic import settings as topic_settings
 from odradek.backup.topic.calls import NewProducerId, ValidateTopic
 from odradek.backup.topic.groups import GroupOffsets, consumer_groups, restore_offsets, share_groups
@@ -27,7 +28,6 @@ from odradek.backup.topic.points import Point, Points
 from odradek.backup.topic.survey import PartitionSurvey, SchemaSurvey
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import Uuid
-from odradek.base.units import time_text
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.client.connection.core.cluster import TopicDescription
@@ -215,7 +215,7 @@ class TopicRestore:
             is_same = self._points.choose(request.topic, request.at_ms, request.history)[0].state.name == point.state.name
         if not is_same:
             resume = f"use --topic {marker.topic} without --at to resume it"
-            raise BackupError(f"{incomplete} as of {time_text(point.state.name.time_ms)}; {resume}, or {restart}")
+            raise BackupError(f"{incomplete} as of {point_time_text(point.state.name.time_ms)}; {resume}, or {restart}")
         return point
 
     async def _replication_factor(self, topic: TopicSnapshot, warnings: list[str]) -> int:

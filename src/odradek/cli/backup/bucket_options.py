@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from odradek.backup.errors import BackupError
+from odradek.backup.errors import BackupError, DamagedObject
 from odradek.broker.tiering.stores.bucket import Bucket
 from odradek.broker.tiering.stores.opening import open_bucket
 from odradek.cli.problems import CommandFailed, ExitCode
@@ -17,6 +17,7 @@ from odradek.storage.files.filesystem import RealFileSystem
 from odradek.storage.tiered.store import StoreError
 
 URL_HELP = "a folder, or s3://, gs:// or az://BUCKET/PREFIX"
+DAMAGE_HELP = "`odradek backup verify` shows which points are intact"
 # Unlike AWS_ENDPOINT_URL, ODRADEK_BACKUP_OPTION_ENDPOINT does not also apply to tiered storage and connectors.
 OPTION_VARIABLE_PREFIX = "ODRADEK_BACKUP_OPTION_"
 
@@ -77,5 +78,7 @@ def bucket_of(options: argparse.Namespace, *, may_be_new: bool = False) -> Bucke
 def backup_failures() -> Iterator[None]:
     try:
         yield
+    except DamagedObject as error:
+        raise CommandFailed(str(error), help_line=f"{DAMAGE_HELP}; choose one with --at") from error
     except (BackupError, StoreError) as error:
         raise CommandFailed(str(error)) from error

@@ -5,11 +5,13 @@ from __future__ import annotations
 import argparse
 import json
 
+from odradek.base.error_codes import ErrorCode
 from odradek.cli.backup.bucket_options import backup_url
 from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, is_wanted, not_wanted
 from odradek.cli.output.table import JSON
 from odradek.cli.problems import CommandFailed
 from odradek.client.admin.admin_client import AdminClient
+from odradek.client.errors import BrokerError
 from odradek.metadata.backup_leases import BACKUP, lease_key
 from odradek.protocol.standby import BACKUP_TAKEOVER_MS
 
@@ -36,7 +38,7 @@ def run(options: argparse.Namespace) -> int:
             f"The cluster no longer reports the backup at {options.url}, or keeps tombstones for it. Its points stay in the bucket. "
             "A service for this URL, now or later, copies everything again and reuses no object."
         )
-        await admin.standby.forget_backup(options.url, is_forced=options.force, is_dry_run=True)
+        await _check_request(admin, options)
         if options.dry_run:
             return Report(notes=[plan, "dry run: nothing was changed"])
         if not is_wanted(options, f"{plan}\nForget it?"):
@@ -46,3 +48,12 @@ def run(options: argparse.Namespace) -> int:
         return Report([line], done_count=1)
 
     return change(options, forget)
+
+
+async def _check_request(admin: AdminClient, options: argparse.Namespace) -> None:
+    try:
+        await admin.standby.forget_backup(options.url, is_forced=options.force, is_dry_run=True)
+    except BrokerError as error:
+        if error.code != ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
+            raise
+        raise CommandFailed("only an administrator can forget a backup, with Alter and AlterConfigs on the cluster") from error

@@ -5,7 +5,8 @@ from __future__ import annotations
 import argparse
 
 from odradek.backup.histories import History, histories_in
-from odradek.base.units import bytes_text, time_text
+from odradek.backup.names import point_time_text
+from odradek.base.units import bytes_text
 from odradek.cli.backup.bucket_options import add_bucket_arguments, backup_failures, bucket_of
 from odradek.cli.output.report import add_output_argument, listing
 from odradek.cli.output.table import JSON, Row
@@ -46,8 +47,8 @@ def _row(history: History) -> Row:
     points = history.points
     return {
         "history": history.name,
-        "first_point": time_text(points[0].time_ms) if points else None,
-        "last_point": time_text(points[-1].time_ms) if points else None,
+        "first_point": point_time_text(points[0].time_ms) if points else None,
+        "last_point": point_time_text(points[-1].time_ms) if points else None,
         "points": len(points),
         "size": bytes_text(history.size_bytes),
     }

@@ -22,7 +22,7 @@ from msgspec.structs import replace
 from odradek.backup.batches import retrying
 from odradek.backup.errors import DamagedObject
 from odradek.backup.histories import History, choose_point
-from odradek.backup.names import ObjectName
+from odradek.backup.names import ObjectName, point_time_text
 from odradek.backup.original_check import has_advanced, observation_ms, replaced_histories
 from odradek.backup.reader import ClusterState, HistoryReader
 from odradek.backup.restore import Restore
@@ -32,9 +32,9 @@ from odradek.backup.verification import listed_histories
 from odradek.base.allocator_tuning import keep_freed_memory
 from odradek.base.clock import SystemClock
 from odradek.base.errors import StorageFailure
-from odradek.base.units import duration_text, time_text
+from odradek.base.units import duration_text
 from odradek.broker.tiering.stores.bucket import Bucket
-from odradek.cli.backup.bucket_options import add_bucket_arguments, backup_failures, bucket_of, folder_of
+from odradek.cli.backup.bucket_options import DAMAGE_HELP, add_bucket_arguments, backup_failures, bucket_of, folder_of
 from odradek.cli.backup.restore_report import Progress, changed_default_lines, check_space, plan_lines
 from odradek.cli.backup.restore_security import check_security, install_secret
 from odradek.cli.backup.restore_target import ConfiguredNode, Folder, Target, unfinished_plan
@@ -107,7 +107,7 @@ def run(options: argparse.Namespace) -> int:
             try:
                 _restore(options, target, bucket_of(options), threads)
             except DamagedObject as error:
-                help_line = "`odradek backup verify` shows which points are intact; restore one with --at into an empty directory"
+                help_line = f"{DAMAGE_HELP}; restore one with --at into an empty directory"
                 raise CommandFailed(str(error), help_line=help_line) from error
     except (OSError, StorageFailure) as error:
         raise CommandFailed(
@@ -198,7 +198,7 @@ def _check_same_point(options: argparse.Namespace, target: Target, histories: Ma
     is_absolute = options.at is not None and options.at.is_absolute
     is_other_time = is_absolute and choose_point(histories, options.at.position.timestamp_ms, point.history) != point
     if is_other_time or options.history not in (None, point.history, point.history.partition("/")[0]):
-        raise _other_restore(target, f"the point of {time_text(point.time_ms)} in {point.history}")
+        raise _other_restore(target, f"the point of {point_time_text(point.time_ms)} in {point.history}")
     if options.token is None:
         print(f"continuing an interrupted restore; to restore another point, empty {target.roots[0]}")
 

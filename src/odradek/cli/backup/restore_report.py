@@ -9,11 +9,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final, final
 
+from odradek.backup.names import point_time_text
 from odradek.backup.reader import ClusterState
 from odradek.backup.restore_plan import RestorePlan
 from odradek.backup.restored_logs import NodeDirectories, replicas_on
 from odradek.base.name_lists import abbreviated
-from odradek.base.units import bytes_text, duration_text, time_text
+from odradek.base.units import bytes_text, duration_text
 from odradek.cli.output.status_line import status_line
 from odradek.cli.problems import CommandFailed
 from odradek.config.broker.table import BROKER_SETTINGS
@@ -39,7 +40,7 @@ SHOW_INTERVAL_S: Final = 0.2
 def plan_lines(state: ClusterState, plan: RestorePlan, size_bytes: int, now_ms: int) -> Iterator[str]:
     age_ms = max(0, now_ms - plan.point_ms)
     partitions_count = sum(len(topic.partitions) for topic in state.topics.values())
-    yield f"point: {time_text(plan.point_ms)}, {duration_text(age_ms)} ago   history: {state.name.history}"
+    yield f"point: {point_time_text(plan.point_ms)}, {duration_text(age_ms)} ago   history: {state.name.history}"
     yield f"topics: {len(state.topics)}   partitions: {partitions_count}   download: {bytes_text(size_bytes)}"
     yield f"brokers: {len(plan.broker_ids)}   replicas: {plan.replication_factor}   min.insync.replicas: {plan.min_insync_replicas}"
     configs = {topic.name: state.metadata.configs.of_topic(topic.name) for topic in state.topics.values()}

@@ -12,11 +12,12 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Final, final
 
 from odradek.backup.errors import BackupError
+from odradek.backup.names import point_time_text
 from odradek.backup.topic.groups import GroupOffsets
 from odradek.backup.topic.marker import marker_topic
 from odradek.backup.topic.points import Points
 from odradek.backup.topic.restore import Plan, Request, TopicRestore
-from odradek.base.units import bytes_text, time_text
+from odradek.base.units import bytes_text
 from odradek.cli.backup.bucket_options import backup_failures, bucket_of
 from odradek.cli.backup.topic_schemas import schema_warnings
 from odradek.cli.common.assignments import parse_assignments
@@ -150,7 +151,7 @@ def _plan_lines(plan: Plan, request: Request) -> list[str]:
     settings = ", ".join(f"{setting}={value}" for setting, value in sorted(plan.settings.items()))
     return [
         f"topic       {request.target}" + ("" if plan.resumed is None else " (resuming an interrupted restore)"),
-        f"from        {request.topic} as of {time_text(name.time_ms)}, history {name.history}",
+        f"from        {request.topic} as of {point_time_text(name.time_ms)}, history {name.history}",
         f"partitions  {len(plan.surveys)}, replication factor {plan.replication_factor}",
         f"records     {plan.record_count:,} ({bytes_text(plan.size_bytes)})",
         f"settings    {settings or 'the defaults'}",

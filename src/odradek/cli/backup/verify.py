@@ -4,20 +4,20 @@ from __future__ import annotations
 
 import argparse
 import json
-import shlex
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import Executor, ThreadPoolExecutor
 from typing import Final
 
 from odradek.backup.histories import History, choose_point, histories_in
+from odradek.backup.names import point_time_text
 from odradek.backup.verification import Findings, Verification
 from odradek.base.name_lists import counted
-from odradek.base.units import bytes_text, time_text
+from odradek.base.units import bytes_text
 from odradek.broker.tiering.stores.bucket import Bucket
 from odradek.cli.backup.bucket_options import add_bucket_arguments, backup_failures, bucket_of
 from odradek.cli.backup.restore import point_time
-from odradek.cli.backup.verify_restore import cluster_status, restore_and_compare
+from odradek.cli.backup.verify_restore import cluster_status, new_copy_command, restore_and_compare
 from odradek.cli.common.cluster_command import add_cluster_arguments
 from odradek.cli.common.offset_argument import print_zone_notes
 from odradek.cli.output.report import Report
@@ -50,14 +50,19 @@ def run(options: argparse.Namespace) -> int:
     threads = ThreadPoolExecutor(THREADS, "verify")
     try:
         with backup_failures():
-            exit_code = _report(_verify(bucket, _listed(bucket, options.history), threads), options).show()
-            # The last point may be the damaged one.
-            if not restores or (exit_code != ExitCode.DONE and options.at is None):
+            all_findings = _verify(bucket, _listed(bucket, options.history), threads)
+            exit_code = _report(all_findings, options).show()
+            if not restores or (options.at is None and not _is_last_point_intact(all_findings)):
                 return exit_code
             status = cluster_status(options) if options.compare else None
             return restore_and_compare(options, bucket, _listed(bucket, options.history), status, threads).show() or exit_code
     finally:
         threads.shutdown(wait=False, cancel_futures=True)
+
+
+def _is_last_point_intact(all_findings: Sequence[Findings]) -> bool:
+    last_spans = [findings.spans[-1] for findings in all_findings if findings.spans]
+    return bool(last_spans) and max(last_spans, key=lambda span: span.last.time_ms).is_intact
 
 
 def _report(all_findings: Sequence[Findings], options: argparse.Namespace) -> Report:
@@ -109,7 +114,8 @@ def _lines(findings: Findings) -> Iterator[str]:
         yield f"  the object {damage.name} {damage.reason}"
     for span in findings.spans:
         state = "intact: " if span.is_intact else "damaged:"
-        yield f"  {state} {counted(span.points_count, 'point')} from {time_text(span.first.time_ms)} to {time_text(span.last.time_ms)}"
+        first, last = point_time_text(span.first.time_ms), point_time_text(span.last.time_ms)
+        yield f"  {state} {counted(span.points_count, 'point')} from {first} to {last}"
 
 
 def _data(findings: Findings) -> dict[str, object]:
@@ -130,8 +136,5 @@ def _failure(findings: Findings, options: argparse.Namespace) -> CommandFailed:
     what = f"the history {findings.history} has {counted(len(findings.damages), 'missing or damaged object')}"
     if findings.spans[-1].is_intact:
         return CommandFailed(what, help_line="the last point is intact, and a running service expires the damaged ones with the window")
-    words = ["odradek", "backup", "forget", options.url, "--force"]
-    if options.is_cluster_given:
-        words += ["-b", options.bootstrap] if options.context is None else ["--context", options.context]
     why = "the last point is damaged, and new points can need the same objects"
-    return CommandFailed(what, why=why, help_line=f"if its cluster still runs, start a new copy now: {shlex.join(words)}")
+    return CommandFailed(what, why=why, help_line=f"if its cluster still runs, start a new copy now: {new_copy_command(options)}")

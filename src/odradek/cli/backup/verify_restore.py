@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import json
 import random
+import shlex
 import time
 from collections.abc import Mapping
 from concurrent.futures import Executor
@@ -14,14 +15,13 @@ from tempfile import TemporaryDirectory
 from odradek.backup.batches import retrying
 from odradek.backup.comparison import ClusterComparison, bucket_differences, compare_with_cluster
 from odradek.backup.histories import History, choose_point
-from odradek.backup.names import history_name
+from odradek.backup.names import history_name, point_time_text
 from odradek.backup.reader import ClusterState, HistoryReader
 from odradek.backup.restore import Restore
 from odradek.backup.restore_plan import new_plan
 from odradek.backup.restored_logs import NodeDirectories
 from odradek.base.clock import SystemClock
 from odradek.base.name_lists import counted
-from odradek.base.units import time_text
 from odradek.broker.tiering.stores.bucket import Bucket
 from odradek.cli.backup.restore_report import Progress, check_space
 from odradek.cli.common.cluster_command import on_cluster
@@ -47,6 +47,13 @@ def cluster_status(options: argparse.Namespace) -> StandbyStatus:
     return statuses[0]
 
 
+def new_copy_command(options: argparse.Namespace) -> str:
+    words = ["odradek", "backup", "forget", options.url, "--force"]
+    if options.is_cluster_given:
+        words += ["-b", options.bootstrap] if options.context is None else ["--context", options.context]
+    return shlex.join(words)
+
+
 def restore_and_compare(
     options: argparse.Namespace, bucket: Bucket, histories: Mapping[str, History], status: StandbyStatus | None, threads: Executor
 ) -> Report:
@@ -66,7 +73,7 @@ def restore_and_compare(
         differences += comparison.differences
         stored_ms = next((backup.point_ms for backup in status.backups or () if backup.url == options.url), None)
         if stored_ms is not None and all(listed.time_ms != stored_ms for listed in reader.history.points):
-            differences.append(f"the cluster has stored a point at {time_text(stored_ms)}, which the bucket lacks")
+            differences.append(f"the cluster has stored a point at {point_time_text(stored_ms)}, which the bucket lacks")
     return _report(options, state, differences, comparison)
 
 
@@ -102,7 +109,7 @@ def _compare(options: argparse.Namespace, state: ClusterState, directory: Path) 
 
 
 def _report(options: argparse.Namespace, state: ClusterState, differences: list[str], comparison: ClusterComparison | None) -> Report:
-    what = f"the point of {time_text(state.name.time_ms)}"
+    what = f"the point of {point_time_text(state.name.time_ms)}"
     if options.output == JSON:
         data = {
             "history": state.name.history,
@@ -120,5 +127,5 @@ def _report(options: argparse.Namespace, state: ClusterState, differences: list[
         lines += [f"  {difference}" for difference in differences]
     if not differences:
         return Report(lines)
-    help_line = "unless the cluster has lost records since, start a new copy with `odradek backup forget URL --force`"
+    help_line = f"unless the cluster has lost records since, start a new copy: {new_copy_command(options)}"
     return Report(lines, [CommandFailed(f"{what} has {counted(len(differences), 'difference')}", help_line=help_line)])
