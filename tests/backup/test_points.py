@@ -212,3 +212,20 @@ def test_point_takes_one_request_however_many_partitions_have_changed():
         assert len(site.restored(partition=59)) == 3
 
     site.run(scenario)
+
+
+def test_emptied_bucket_is_noticed_and_filled_again():
+    """The uploads still succeed, but none of their points can be restored."""
+    site = Site()
+
+    async def scenario():
+        await site.start()
+        await write(site.east, "a")
+        async with site.backing_up(interval_ms=8_000):
+            await site.next_point()
+            site.bucket.content.clear()
+            await asyncio.sleep(620)
+
+        assert site.values() == ["a"]
+
+    site.run(scenario)

@@ -20,7 +20,7 @@ RETRY_S: Final = 0.5
 
 
 class LeaseLost(OdradekError):
-    """Another writer has the lease, or the cluster is no longer the same primary in the same history."""
+    """Another writer has the lease, the cluster is no longer the same primary in the same history, or the writer's base is gone."""
 
 
 @final

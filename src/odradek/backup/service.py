@@ -12,15 +12,17 @@ from contextlib import suppress
 from typing import Final, final
 
 from odradek.backup.errors import BackupError
+from odradek.backup.histories import histories_in
 from odradek.backup.lease import LeaseLost
-from odradek.backup.names import WRITER_DIGITS
+from odradek.backup.names import WRITER_DIGITS, history_name
 from odradek.backup.source import CLUSTER_ERRORS, Source, cluster_status, reason_of
 from odradek.backup.writer import Settings, Writer
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
+from odradek.broker.tiering.stores.bucket import Bucket
 from odradek.client.connection.requester import Requester
 from odradek.protocol import standby
-from odradek.protocol.standby import BACKUP_TAKEOVER_MS
+from odradek.protocol.standby import BACKUP_TAKEOVER_MS, StandbyStatus
 from odradek.storage.tiered.store import StoreError
 
 log = logging.getLogger("odradek.backup")
@@ -40,9 +42,11 @@ class BackupService:
         self._rng = rng
         self._writer: Writer | None = None
         self._problem = ""
-        self._folder_problem = ""
+        self._store_problem = ""
         # Why this service does not write although nothing is wrong, or an empty string.
         self.waits_because = ""
+        # Set once the first attempt to claim the lease has ended without an error that ends the service.
+        self.has_started = asyncio.Event()
 
     @property
     def problem(self) -> str:
@@ -78,6 +82,7 @@ class BackupService:
                 except CLUSTER_ERRORS as error:
                     _raise_if_lasting(error)
                     self._problem = reason_of(error)
+                self.has_started.set()
                 await asyncio.sleep(CLAIM_INTERVAL_S)
         finally:
             logging_problems.cancel()
@@ -94,15 +99,16 @@ class BackupService:
         if known is not None and known.is_running and known.silence_ms < BACKUP_TAKEOVER_MS:
             self._wait("another service writes this backup")
             return
-        if not await self._prepare_store(status.cluster_id, has_points=known is not None and known.point_ms is not None):
+        if not await self._prepare_store(status, has_points=known is not None and known.point_ms is not None):
             return
         source = Source(self._requester, status.cluster_id, self._settings.url)
         name = f"{self._rng.getrandbits(4 * WRITER_DIGITS):0{WRITER_DIGITS}x}"
         await source.command(standby.CLAIM_BACKUP, {"writer": name, "url": self._settings.url, "interval_ms": self._settings.interval_ms})
         self.waits_because = ""
+        self.has_started.set()
         log.info("the backup has started", extra={"url": self._settings.url, "writer": name})
         try:
-            await self._write(source, name, is_fork=status.is_fork)
+            await self._write(source, name)
         except LeaseLost as error:
             log.info("the backup has lost its lease", extra={"reason": str(error)})
         finally:
@@ -113,28 +119,31 @@ class BackupService:
                     if writer is not None:
                         await writer.lease.renew(is_released=True)
 
-    async def _prepare_store(self, cluster_id: str, *, has_points: bool) -> bool:
-        """A service that cannot use its folder leaves the lease to another machine's."""
-        if self._settings.prepare is None:
-            return True
+    async def _prepare_store(self, status: StandbyStatus, *, has_points: bool) -> bool:
+        """A service that cannot use its folder leaves the lease to another machine's. Raises BackupError."""
+        settings, loop = self._settings, asyncio.get_running_loop()
         try:
-            await asyncio.get_running_loop().run_in_executor(self._settings.threads, self._settings.prepare, cluster_id, has_points)
+            if settings.prepare is not None:
+                await loop.run_in_executor(settings.threads, settings.prepare, status.cluster_id, has_points)
+            # After a claim, the fork would report this backup as stopped until it is forgotten.
+            if status.is_fork and await loop.run_in_executor(settings.threads, _has_other_cluster, settings.bucket, status.cluster_id):
+                raise BackupError(f"this cluster is a rehearsal or a fork, and {settings.url} has another's backup; give it its own URL")
         except StoreError as error:
-            if str(error) != self._folder_problem:
+            if str(error) != self._store_problem:
                 log.error(
                     "the backup cannot use its bucket, and keeps retrying",
                     extra={"reason": str(error), "help": "correct the cause; new environment variables need a restart"},
                 )
-            self._problem = self._folder_problem = str(error)
+            self._problem = self._store_problem = str(error)
             return False
-        self._folder_problem = ""
+        self._store_problem = ""
         return True
 
-    async def _write(self, source: Source, name: str, *, is_fork: bool) -> None:
+    async def _write(self, source: Source, name: str) -> None:
         try:
             async with asyncio.TaskGroup() as tasks:
                 self._writer = Writer(self._settings, source, name, tasks)
-                await self._writer.run(is_fork=is_fork)
+                await self._writer.run()
         except ExceptionGroup as group:
             error: Exception = group
             while isinstance(error, ExceptionGroup):
@@ -151,12 +160,18 @@ class BackupService:
         while True:
             await asyncio.sleep(PROBLEM_CHECK_S)
             problem = self.problem
-            if problem and had_problem and not is_logged and problem != self._folder_problem:
+            if problem and had_problem and not is_logged and problem != self._store_problem:
                 log.warning("the backup has a problem, and keeps retrying", extra={"url": self._settings.url, "reason": problem})
             elif is_logged and not problem:
                 log.info("the backup has recovered", extra={"url": self._settings.url})
             is_logged = bool(problem) and had_problem
             had_problem = bool(problem)
+
+
+def _has_other_cluster(bucket: Bucket, cluster_id: str) -> bool:
+    """The call blocks."""
+    own_folder = history_name(cluster_id, 0).partition("/")[0]
+    return any(name.partition("/")[0] != own_folder for name in histories_in(bucket.objects()))
 
 
 def _raise_if_lasting(error: Exception) -> None:

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from concurrent.futures import Executor
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Final, final
 
 from odradek.backup import bases
@@ -33,6 +34,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.broker.tiering.stores.bucket import Bucket
 from odradek.standby.snapshot import PartitionKey
+from odradek.storage.tiered.store import NotInStore
 
 log = logging.getLogger("odradek.backup")
 
@@ -40,6 +42,7 @@ log = logging.getLogger("odradek.backup")
 INTERVAL_MS_DEFAULT: Final = 8_000
 WINDOW_MS_DEFAULT: Final = 7 * 86_400_000
 RETRY_S: Final = Backoff(0.1, 4.0)
+BASE_CHECK_INTERVAL_S: Final = 600.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -83,6 +86,7 @@ class Writer:
         self.point_started_s: float | None = None
         # `_start` sets these.
         self._history = ""
+        self._stored_base = ""
         self._chain: Chain
         self._taken: Taken
         self._packer: Packer
@@ -92,15 +96,16 @@ class Writer:
     def problem(self) -> str:
         return self._store.problem or self._round_problem or self._base_problem or self._expiry_problem
 
-    async def run(self, *, is_fork: bool) -> None:
+    async def run(self) -> None:
         """Run until cancelled.
 
         Raises:
             LeaseLost: the service has to claim the lease again.
-            BackupError: this cluster must not write to the bucket.
+            BackupError: a later release has written the last entry.
         """
         self._tasks.create_task(self.lease.keep(), name="backup lease")
-        await self._start(is_fork=is_fork)
+        await self._start()
+        self._tasks.create_task(self._watch_base(), name="backup base check")
         loop, failures_count = asyncio.get_running_loop(), 0
         while True:
             await self._finish_base()
@@ -115,6 +120,14 @@ class Writer:
             else:
                 await asyncio.sleep(RETRY_S.delay(failures_count))
                 failures_count += 1
+
+    async def _watch_base(self) -> None:
+        """Uploads also succeed after the history's folder was deleted. The next writer checks what is left, and copies everything again."""
+        while True:
+            await asyncio.sleep(BASE_CHECK_INTERVAL_S)
+            name = self._stored_base
+            if not await self._store.call(partial(_exists, self._store.bucket, name)) and name == self._stored_base:
+                raise LeaseLost(f"the object {name} {MISSING}")
 
     async def _snapshot(self) -> Taken:
         """Retry until the cluster has one. Raises LeaseLost."""
@@ -133,12 +146,10 @@ class Writer:
             raise LeaseLost("the lease has ended, or the cluster has started a new history")
         return taken
 
-    async def _start(self, *, is_fork: bool) -> None:
+    async def _start(self) -> None:
         taken = await self._snapshot()
         self._history = history_name(taken.origin.cluster_id, taken.origin.generation)
         histories = await self._store.call(lambda: histories_in(self._store.bucket.objects()))
-        if is_fork and any(name.partition("/")[0] != self._history.partition("/")[0] for name in histories):
-            raise BackupError(f"this cluster is a rehearsal or a fork, and {self._settings.url} has another's backup; give it its own URL")
         history = histories.get(self._history, History(self._history))
         self._chain = Chain(self._history, self._name, history.last_sequence + 1)
         self._packer = Packer(self._store, self._tasks, self._settings.sizes, self._chain.next_data_name)
@@ -153,6 +164,7 @@ class Writer:
         else:
             self._taken, self._positions = taken._replace(topics=head.topics), head.positions
             self._chain.resume(reader.listed(head.entry.base), head.entry)
+            self._stored_base = head.entry.base
             self._start_expiry()
 
     async def _reach_point(self) -> bool:
@@ -236,6 +248,7 @@ class Writer:
     async def _write_base(self, sequence: int, extents: list[Extent]) -> None:
         name = str(self._chain.rebase(sequence, self._taken.time_ms))
         await self._store.put(name, [encode_header(name, Base(extents=extents))])
+        self._stored_base = name
         self._start_expiry()
 
     def _start_expiry(self) -> None:
@@ -258,6 +271,14 @@ class Writer:
         histories = histories_in(bucket.objects())
         self.lease.other_histories_count = len(histories.keys() - {self._history})
         return HistoryReader(bucket, histories.get(self._history, History(self._history)))
+
+
+def _exists(bucket: Bucket, name: str) -> bool:
+    try:
+        bucket.size(name)
+    except NotInStore:
+        return False
+    return True
 
 
 def _intact_head(reader: HistoryReader, head: str) -> ClusterState | None:

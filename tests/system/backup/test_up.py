@@ -108,7 +108,8 @@ def test_secured_backup_needs_an_administrator_has_no_secret_and_survives_a_rota
             output_of("context", "add", "alice", "--replace", "-b", east.bootstrap, "--config", "alice.properties")
             service = Process(tmp_path, "alice", odradek("backup", "run", "stolen", "--context", "alice"))
             wait_until(lambda service=service: not service.is_running, "the rejection")
-            assert error in service.output()
+            assert (error in service.output(), "backs up to" in service.output()) == (True, False)
+        assert "forget a backup" in run_line("odradek backup forget bucket --force --yes --context alice").err
         assert not [path for path in tmp_path.glob("stolen/**/*") if path.is_file()]
 
         # The permissions that the Helm chart gives its service.
@@ -183,6 +184,20 @@ def test_two_clusters_and_two_histories_share_a_bucket_without_overwriting(tmp_p
         wait_for_points(4)
     assert {path: path.read_bytes() for path in before} == before
     assert run_line("odradek backup verify bucket").code == 0
+
+
+def test_rehearsal_with_the_usual_options_neither_writes_nor_reports_a_backup(tmp_path):
+    with Region(tmp_path, "east") as east, Region(tmp_path, "copy") as copy:
+        east.start("--backup-to", "bucket")
+        wait_for_points()
+        assert "without --backup-to" in output_of("backup", "restore", "bucket", "--data", "copy", "--rehearse")
+
+        copy.start("--backup-to", "bucket")
+
+        wait_until(lambda: copy.process.output().count("give it its own URL") >= 3, "three starts of the service")
+        assert "the backup is written" not in copy.process.output()
+        assert "file://" not in run_line("odradek status --context copy -o json").out
+        assert len(list(tmp_path.glob("bucket/*"))) == 1
 
 
 def test_one_machine_writes_and_another_takes_over_and_a_killed_service_is_restarted(tmp_path):

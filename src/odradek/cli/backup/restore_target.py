@@ -99,10 +99,11 @@ class Folder:
     def start_hint(self, plan: RestorePlan) -> str:
         nodes_count = len(plan.machines[0])
         command = f"odradek up --data {shlex.quote(str(self.path))}" + (f" --nodes {nodes_count}" if nodes_count > 1 else "")
+        others = "your other options, but without --backup-to" if plan.is_rehearsal else "your other options"
         if len(plan.machines) == 1:
-            return f"Start it with your other options: {command}"
+            return f"Start it with {others}: {command}"
         hosts = ",".join(f"HOST{number}:9092" for number in range(1, len(plan.machines) + 1))
-        return f"When all machines are restored, start each with your other options: {command} --join {hosts}"
+        return f"When all machines are restored, start each with {others}: {command} --join {hosts}"
 
 
 @final

@@ -131,13 +131,19 @@ async def _run_until_stopped(service: BackupService, on_ready: Callable[[], None
         asyncio.get_running_loop().add_signal_handler(number, is_stopped.set)
     running = asyncio.create_task(service.run())
     stopping = asyncio.create_task(_store_last_point(service, is_stopped))
-    on_ready()
+    announcing = asyncio.create_task(_announce(service, on_ready))
     with periodic_collection():
         await asyncio.wait([running, stopping], return_when=asyncio.FIRST_COMPLETED)
+    announcing.cancel()
     stopping.cancel()
     running.cancel()
     with suppress(asyncio.CancelledError):
         await running
+
+
+async def _announce(service: BackupService, on_ready: Callable[[], None]) -> None:
+    await service.has_started.wait()
+    on_ready()
 
 
 async def _store_last_point(service: BackupService, is_stopped: asyncio.Event) -> None:
