@@ -28,9 +28,8 @@ def open_read_ahead(source: Source, used: Collection[str] | None, formats: Forma
     is_json, columns = source.value_format.name == "JSON", source.schema.values
     # Only the JSON reader leaves the unused columns out. The others reach the stores and the processing log.
     decoded = [column for column in columns if not is_json or used is None or column.name in used]
-    has_time_text = any(column.type in (TIMESTAMP_US, TIMESTAMP_TZ) for column in decoded)
-    # The JSON reader is as fast as the conversion of most columns to rows.
-    if is_json and 2 * len(decoded) > len(columns) and not has_time_text:
+    # The JSON reader makes rows as fast as columns can be converted to them, unless it has to parse times.
+    if is_json and not any(column.type in (TIMESTAMP_US, TIMESTAMP_TZ) for column in decoded):
         return None
     if not all(has_scalar_array(column.type) for column in decoded):
         return None

@@ -151,7 +151,8 @@ class Queries:
     def persistent_query(self, name):
         self._is_persistent = True
         window = self._pick("", " WINDOW TUMBLING (SIZE 5 SECONDS, GRACE PERIOD 1 SECOND)")
-        values = _listed(self._some(self._value, 1, 3))
+        # JSON is read ahead only if the query uses a time.
+        values = _listed([*self._some(self._value, 1, 3), self._pick("t", "t", "f")])
         kind, text = self._pick(
             lambda: ("STREAM", f"SELECT {'k, ' * self._has_key}{values} FROM events{self._where()}"),
             lambda: ("TABLE", f"SELECT id, {values} FROM items{self._where()}"),
