@@ -6,7 +6,9 @@ import pytest
 
 from odradek.cli.doctor.cluster_checks import standby_findings
 from odradek.cli.main import argument_parser
+from odradek.cli.status.screen import Selection, screen_lines
 from odradek.health.backup import backup_problem, backup_summary
+from odradek.health.verdict import Line, Verdict
 from odradek.protocol.standby import BackupStatus, StandbyStatus
 
 HEALTHY = BackupStatus(
@@ -30,6 +32,18 @@ def test_trouble_has_a_command_that_parses(changes, title, verb):
 
     assert (problem.title, problem.command) == (f"The backup to s3://b {title}", ("backup", verb, "s3://b"))
     assert argument_parser("backup").parse_whole(problem.words("east", None)).url == "s3://b"
+
+
+def test_screen_with_free_rows_shows_the_whole_cause_after_a_long_url():
+    url = "s3://company-backups-eu-central-1/production/kafka/orders-cluster"
+    cause = f"{url} cannot be written, because the store rejected the access key; renew it, and restart the service"
+    problem = backup_problem(replace(HEALTHY, url=url, problem=cause))
+    line = Line("backup")
+    line.problems.append(problem)
+
+    rows = screen_lines(Verdict([line]), Selection(), width=80, height=24)
+
+    assert f"{problem.detail} next:" in " ".join(" ".join(rows).split())
 
 
 def test_long_interval_is_not_stale():

@@ -19,7 +19,10 @@ from typing import Final, NamedTuple
 
 from odradek.health.verdict import Level, Problem, Verdict
 
-PROBLEM_ROWS_MAX: Final = 3
+# The rows that a problem's text may take on a full screen.
+PROBLEM_ROWS_MIN: Final = 3
+# Its command may wrap once.
+_COMMAND_ROWS: Final = 2
 WIDTH_MIN: Final = 40
 _LABELS: Final = {
     Level.FAILING: "FAILING",
@@ -61,8 +64,9 @@ def screen_lines(verdict: Verdict, selection: Selection, *, width: int, height: 
     problems, indent = verdict.problems, " " * _LABEL_WIDTH
     # The count of the omitted problems, a blank row, the headline and the shell's prompt follow.
     free_count = height - len(rows) - 4
+    text_rows_max = max(PROBLEM_ROWS_MIN, free_count // max(len(problems), 1) - _COMMAND_ROWS)
     for index, problem in enumerate(problems):
-        first, *rest = _wrapped(f"{problem.title}. {problem.detail}", width - _LABEL_WIDTH, rows_max=PROBLEM_ROWS_MAX)
+        first, *rest = _wrapped(f"{problem.title}. {problem.detail}", width - _LABEL_WIDTH, rows_max=text_rows_max)
         # The terminal wraps a long command, so that it can still be copied.
         command = f"{indent}next: {_printable(selection.command(problem))}"
         free_count -= 1 + len(rest) + -(-len(command) // width)
