@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
-from itertools import count
+from itertools import compress
+from operator import itemgetter
 from typing import Any, Final, TypeAlias, final
 
 from odradek.base.java.calendar import DAY_MS
 from odradek.sql.engines.adhoc.run import picker
-from odradek.sql.engines.views.encoding import Change, batch_decoder, key_getter, order_encoder, pack, pack_all, row_decoder, unpack
+from odradek.sql.engines.views.encoding import Change, batch_decoder, key_getter, order_encoder, pack, row_decoder, unpack
 from odradek.sql.engines.views.operators.accumulators import Accumulators, Partial, least
 from odradek.sql.engines.views.operators.base import PAGE_ROWS, Operator, Resources
 from odradek.sql.engines.views.operators.ordered_values import Collection, Percentile
@@ -123,34 +124,32 @@ class Aggregate(Operator):
     def _update_values(self, call: Call, changes: Sequence[Change], removed: RemovedCandidates) -> list[Partial]:
         """Return the effect of the values that appear or disappear. The candidates of FIRST that disappear are added to `removed`."""
         section, inputs = self._values[call], picker([self._input.columns.index(one) for one in call.inputs])
-        key_of, prefix = self._key_of, section.prefix
+        key_of, encode_key, prefix = self._key_of, self._encode_key, section.prefix
         changes = [change for change in changes if None not in inputs(change[0])]
-        rows = [row for row, _ in changes]
-        keys = list(map(key_of, rows))
-        groups = pack_all(keys) if self._encode_key is pack else list(map(self._encode_key, keys))
+        # The slices of each row are freed immediately, so the garbage collector has nothing to scan.
         if call.distinct:
-            values = pack_all(list(map(key_getter(call.inputs), map(inputs, rows))))
+            normalize = key_getter(call.inputs)
+            entries = [prefix + encode_key(key_of(row)) + pack(normalize(inputs(row))) for row, _ in changes]
         else:
-            values = list(map(self._accumulators.candidate(call), rows))
-        entries = [prefix + group + value for group, value in zip(groups, values, strict=True)]
+            candidate = self._accumulators.candidate(call)
+            entries = [prefix + encode_key(key_of(row)) + candidate(row) for row, _ in changes]
         self._pacer.offer_pause()
         deltas = _summed(entries, [weight for _, weight in changes])
         weights = section.add_weights(deltas)
         self._pacer.offer_pause()
         # Any row of an entry stands for all of them.
-        indexes = range(len(entries)) if len(deltas) == len(entries) else map(dict(zip(entries, count())).__getitem__, deltas)
+        origins = changes if len(deltas) == len(entries) else map(dict(zip(entries, changes, strict=True)).__getitem__, deltas)
         signs = [(weight > 0) - (weight > delta) for weight, delta in zip(weights.values(), deltas.values(), strict=True)]
-        flips = zip(indexes, signs, strict=True)
+        flips = compress(zip(map(itemgetter(0), origins), signs, strict=True), signs)
         if call.distinct:
-            return self._distinct[call]([(rows[index], sign) for index, sign in flips if sign])
+            return self._distinct[call](flips)
         slot = self._accumulators.slots[call]
         partials: dict[bytes, tuple[Row, list[Any]]] = {}
-        for index, sign in flips:
-            if not sign:
-                continue
-            group, value = groups[index], values[index]
+        for entry, (row, sign) in zip(compress(deltas, signs), flips, strict=True):
+            group = encode_key(key_of(row))
+            value = entry[len(prefix) + len(group) :]
             if group not in partials:
-                partials[group] = keys[index], self._accumulators.empty.copy()
+                partials[group] = key_of(row), self._accumulators.empty.copy()
             if sign > 0:
                 state = partials[group][1]
                 state[slot] = least(state[slot], value)
