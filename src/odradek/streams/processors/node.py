@@ -54,6 +54,8 @@ class TaskEnvironment:
     late_topic: str | None = None
     # Whether the caller runs `Task.long_flush` after a flush.
     defers_long_flushes: bool = False
+    # The tasks with the same object here share a transaction, so they all commit or all return to their last commit.
+    commit_group: object | None = None
     pacer: Pacer = field(default_factory=Pacer)
     # With Java's rule, the minimum wall-clock time between two scans for the closed windows of a join.
     emit_interval_ms: int = 1000

@@ -100,6 +100,7 @@ class TaskFactory:
             on_future_input=(lambda topic: None) if part.is_global else self.on_future_input,
             warns_of_future=self._depends_on_time and not part.is_global,
             defers_long_flushes=True,
+            commit_group=self if self._settings.is_exactly_once else None,
             pacer=self._pacer,
             late_topic=self._settings[LATE_TOPIC],
         )

@@ -49,7 +49,7 @@ class Reader:
     def __init__(self, view: View, step: ReadStep, node: NodeContext) -> None:
         self._view, self._step, self._context = view, step, node.context
         self._exchange = Exchange(view, node, is_reader=True)
-        self._pacer = node.environment.pacer
+        self._node, self._pacer = node, node.environment.pacer
         self._problems = Problems(node.context, view.log, step.id)
         definition = step.source.definition
         self._ambiguity_of = view.env.formats.key_ambiguity(definition.key_format, definition.schema.keys, step.source.topic)
@@ -106,7 +106,7 @@ class Reader:
         # The earlier rows go first, so that the processing log has the failed expressions in order.
         self._flush_rows()
         if not self._column_routes:
-            self._column_routes = [ColumnRoute(self._view, route, self._pacer) for route in self._exchange.routes_from(self._step)]
+            self._column_routes = [ColumnRoute(self._view, route, self._node) for route in self._exchange.routes_from(self._step)]
         self._view.counts[self._step.id] += batch.row_count
         for route in self._column_routes:
             route.add(batch)

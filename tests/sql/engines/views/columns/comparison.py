@@ -40,12 +40,13 @@ from tests.sql.engines.views.columns.runs import Run
 VIEW_COUNT = 10
 PERSISTENT_COUNT = 2
 # One seed in so many has the default limits, and enough records for them.
-LARGE_ONE_IN = 10
+LARGE_ONE_IN = 9
 SMALL_LIMITS = {
     "sql.engines.views.reader.COLUMN_RECORDS_MIN": 2,
     "sql.engines.adhoc.bulk_decoding.RUN_RECORDS": 64,
     "sql.engines.adhoc.bulk_decoding.PIECE_RECORDS": 16,
-    "sql.engines.views.columns.routes.HELD_BYTES_MAX": 16 << 10,
+    "sql.engines.views.columns.routes.VIEW_HELD_BYTES_MAX": 24 << 10,
+    "sql.engines.views.columns.routes.UNCOMBINED_BYTES_MAX": 8 << 10,
     "sql.engines.views.columns.routes._ITEMS_PER_DELIVERY": 20,
     "streams.processors.task.READ_AHEAD_RECORDS_MIN": 2,
 }
@@ -59,6 +60,7 @@ EVIDENCE = {
     "sums of doubles": (states, "_double_sums", bool),
     "sums of decimals": (states, "_decimal_sums", bool),
     "ranked batches": (routes, "leading_rows", len),
+    "pooled batches": (routes.ColumnRoute, "_pooled_routes", lambda pooled: len(pooled) > 1),
     "runs of tables": (reader.TableReader, "_process_columns", lambda _: True),
     "runs read ahead": (read_ahead._ValueRows, "_decode", lambda pairs: pairs is not None),
 }

@@ -1,6 +1,7 @@
 """Runs one view or persistent query on the production tasks without a broker, and kills tasks between batches.
 
-The schedule depends only on the seed. After each commit of a task that reads a source, the other tasks catch up, so both paths pass
+The schedule depends only on the seed. With an odd seed, the tasks that read sources share a transaction, as those of a worker do.
+After each commit of a task that reads a source, the other tasks catch up, so both paths pass
 through the same states. A killed task loses its uncommitted output and log entries, and restores its stores from the changelogs.
 """
 
@@ -59,7 +60,8 @@ class Run:
         part = next(part for part in self._topology.sub_topologies() if part.id == task_id.subtopology)
         names = {field: f"{kind}.exception.handler" for field, kind in HANDLERS.items()}
         handlers = {field: error_handler(name, self._app.settings[name]) for field, name in names.items()}
-        environment = TaskEnvironment(now_ms=lambda: NOW_MS, partition_count=self._counts.__getitem__, **handlers)
+        group = self if self._seed % 2 and task_id in self.source_tasks else None
+        environment = TaskEnvironment(now_ms=lambda: NOW_MS, partition_count=self._counts.__getitem__, commit_group=group, **handlers)
         task, commit = Task(self._topology, part, task_id.partition, environment), self.commits[task_id]
         self._current = task_id
         for store, topic in part.changelogs.items():
@@ -114,10 +116,13 @@ class Run:
             partition = rng.choice(waiting)
             self._process(partition, rng.choice((1, rng.randint(1, batch_max), batch_max)))
             chance, later_rng = rng.random(), random.Random(rng.random())
+            together = sorted(self.source_tasks) if self._seed % 2 else [self._owners[partition]]
             if chance < 0.12:
-                self._kill(self._owners[partition])
+                for task_id in together:
+                    self._kill(task_id)
             elif chance < 0.4 or not self._waiting([partition]):
-                self._commit(self._owners[partition])
+                for task_id in together:
+                    self._commit(task_id)
                 self._catch_up(later_rng)
         for task_id in self._tasks:
             self._commit(task_id)

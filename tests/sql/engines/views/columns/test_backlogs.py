@@ -105,6 +105,23 @@ def test_the_readers_of_a_view_hold_a_bounded_size_together(monkeypatch):
     assert held_bytes == {}
 
 
+@needs_json_decoder
+@pytest.mark.parametrize(("second_starts_with", "senders"), [(b"{}", [True, False]), (b"{", [True, True])])
+def test_tasks_of_one_transaction_send_one_state_unless_a_doubt_has_to_precede_it(second_starts_with, senders):
+    view = RunningView(TOTAL, partitions=1)
+    for partition, first in enumerate([b"{}", second_starts_with]):
+        view.restart("s", partition)
+        view.tasks["s", partition].environment.commit_group = view
+        for values in ([first], [b'{"X": 1}'] * 1_000):
+            view.tasks["s", partition].process("s", [TopicRecord("s", partition, 0, 0, None, value, ()) for value in values])
+        view.tasks["s", partition].take_output()
+    sent = []
+    for partition in range(2):
+        view.tasks["s", partition].flush()
+        sent.append(bool(view.tasks["s", partition].take_output()))
+    assert sent == senders
+
+
 def test_sums_of_doubles_have_the_digits_of_exact_sums():
     rng = random.Random(seed := random_seed())
     for _ in range(300):

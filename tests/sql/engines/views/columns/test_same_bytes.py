@@ -18,9 +18,12 @@ pytestmark = pytest.mark.skipif(json_fields._C is None, reason="the JSON decoder
 
 
 def test_generated_queries_give_the_same_bytes_in_every_part_of_the_column_path():
-    counts = Counter()
-    assert [description for seed in range(1, 7) for description in differences(seed, counts)] == []
-    assert [name for name in (*EVIDENCE, "kills", "entries of the processing log") if not counts[name]] == []
+    counts, unseen = Counter(), [*EVIDENCE, "kills", "entries of the processing log"]
+    for seed in range(1, 30):
+        assert list(differences(seed, counts)) == []
+        if not (unseen := [name for name in unseen if not counts[name]]):
+            break
+    assert unseen == []
     assert counts["queries that used columns"] > counts["queries"] / 2 > counts["rejected queries"]
 
 

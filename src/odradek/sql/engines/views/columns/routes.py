@@ -7,7 +7,10 @@
 | any other, such as a join | each distinct row, with its count as the weight |
 
 The items have the form of those from rows, so the compute tasks cannot tell the difference. A larger batch gives fewer items per row, so
-a route holds its columns until they are expected to give `HELD_BYTES_MAX / ITEM_BYTES` items, or the task commits.
+a route holds its columns until they reach a limit or the task commits.
+
+Four partitions with the same 50,000 keys would give 200,000 states. So the routes to one input form a *pool* if their tasks share a
+transaction, and the first one that flushes sends the items of all. A task with an error stays out: its doubt must precede its items.
 """
 
 from __future__ import annotations
@@ -24,12 +27,14 @@ from odradek.sql.engines.views.encoding import Change
 from odradek.sql.engines.views.exchange import Route, View
 from odradek.sql.engines.views.operators.base import chunks
 from odradek.sql.engines.views.plan import AggregateStep, TopStep
+from odradek.sql.engines.views.problems import error_counts
 from odradek.sql.language.codegen.compiler import text_samples
-from odradek.streams.processors.pacer import Pacer
+from odradek.streams.processors.node import NodeContext
 
-# What one route, and all routes of a view in one process, may hold. Rows count with their size or with that of their expected items.
-HELD_BYTES_MAX: Final = 4 << 20
+# What all routes of a view in one process may hold. Rows count with their size, or with that of their expected items.
 VIEW_HELD_BYTES_MAX: Final = 16 << 20
+# What a pool may hold unless its step is an aggregate or a top N. A join would have to store the items that it cannot take in one run.
+UNCOMBINED_BYTES_MAX: Final = 4 << 20
 ITEM_BYTES: Final = 128
 # The keys of the next batch may repeat less than those of the last one.
 _ITEMS_PER_ROW_MIN: Final = 0.25
@@ -39,13 +44,17 @@ _ITEMS_PER_DELIVERY: Final = 4_096
 
 @final
 class ColumnRoute:
-    def __init__(self, view: View, route: Route, pacer: Pacer) -> None:
-        self._route, self._pacer = route, pacer
+    def __init__(self, view: View, route: Route, node: NodeContext) -> None:
+        self._route, self._pacer = route, node.environment.pacer
         self._input = route.step.inputs[route.side]
-        self._stages = ColumnStages(route.flow, self._input.columns, view.env.functions, pacer)
+        self._stages = ColumnStages(route.flow, self._input.columns, view.env.functions, self._pacer)
         self._text_samples = text_samples(route.transform)
         step = route.step
         self._states = ColumnStates(step) if isinstance(step, AggregateStep) and has_column_states(step) else None
+        self._combines = isinstance(step, AggregateStep) or (isinstance(step, TopStep) and step.stores_only_top)
+        commit_group = node.environment.commit_group
+        self._pool = None if commit_group is None else (commit_group, step, route.side)
+        self._counts, self._topics = node.context.offset_metadata, view.plan.topics
         self._held: list[ColumnBatch] = []
         self._held_bytes = view.held_bytes
         self._items_per_row = 1.0
@@ -62,20 +71,31 @@ class ColumnRoute:
             self._hold(batch)
 
     def _hold(self, batch: ColumnBatch) -> None:
+        if self._pool is not None and any(count > 0 for count in error_counts(self._counts, self._topics).values()):
+            self._pool = None
         self._held.append(batch)
         size_bytes = max(sum(array.nbytes for array in batch.arrays), int(batch.row_count * self._items_per_row * ITEM_BYTES))
         self._held_bytes[self] = self._held_bytes.get(self, 0) + size_bytes
-        if self._held_bytes[self] >= HELD_BYTES_MAX or sum(self._held_bytes.values()) >= VIEW_HELD_BYTES_MAX:
+        is_pool_full = not self._combines and sum(map(self._held_bytes.__getitem__, self._pooled_routes())) >= UNCOMBINED_BYTES_MAX
+        if is_pool_full or sum(self._held_bytes.values()) >= VIEW_HELD_BYTES_MAX:
             self.flush()
+
+    def _pooled_routes(self) -> list[ColumnRoute]:
+        if self._pool is None:
+            return [self]
+        return [route for route in self._held_bytes if isinstance(route, ColumnRoute) and route._pool == self._pool]
 
     def flush(self) -> None:
         if not self._held:
             return
-        batch = concatenated(self._held)
-        self.discard()
+        routes = self._pooled_routes()
+        batch = concatenated([batch for route in routes for batch in route._held])
+        for route in routes:
+            route.discard()
         self._pacer.offer_pause()
         items = self._items(batch)
-        self._items_per_row = max(len(items) / batch.row_count, _ITEMS_PER_ROW_MIN)
+        for route in routes:
+            route._items_per_row = max(len(items) / batch.row_count, _ITEMS_PER_ROW_MIN)
         for part in self._pacer.paced(chunks(items, _ITEMS_PER_DELIVERY)):
             self._route.deliver(part)
 
