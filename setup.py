@@ -4,7 +4,8 @@ The rest of the distribution is declared in pyproject.toml. pip hides build outp
 `odradek/compilation.txt`, which an interpreted node and `odradek version -v` show.
 
 `ODRADEK_PURE=1` skips compiling. `ODRADEK_REQUIRE_COMPILED=1` fails the build if it cannot compile, for CI. `ODRADEK_COMPILE=later` leaves
-compiled modules untouched; the Makefile uses it and compiles in a separate step.
+compiled modules untouched; the Makefile uses it and compiles in a separate step. `ODRADEK_LINE_TABLES=1` adds line tables for profilers,
+and leaves the machine code unchanged.
 """
 
 from __future__ import annotations
@@ -266,7 +267,7 @@ def translated_to_c(names: list[str]) -> list[Extension]:
             target_dir=str(C_FILES),
             multi_file=True,
             opt_level="2",
-            debug_level="0",
+            debug_level="1" if os.environ.get("ODRADEK_LINE_TABLES") == "1" else "0",
         )
     except (Exception, SystemExit) as error:
         # mypyc exits on a type error, after printing it.
