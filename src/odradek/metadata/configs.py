@@ -35,7 +35,8 @@ class ConfigsImage:
 
     def of(self, resource_type: int, name: str) -> Mapping[str, str]:
         """Return the configs of a resource, which may be empty."""
-        return self.by_resource.get(ConfigResource(resource_type, name), _NOTHING)
+        # A plain tuple equals the named one, and is much cheaper to create.
+        return self.by_resource.get((resource_type, name), _NOTHING)  # type: ignore[call-overload, no-any-return]
 
     def of_topic(self, name: str) -> Mapping[str, str]:
         return self.of(ResourceType.TOPIC, name)

@@ -49,6 +49,9 @@ def write_unsigned_varint(out: bytearray, value: int) -> None:
     Raises:
         Misuse: it does not.
     """
+    if 0 <= value < 0x80:
+        out.append(value)
+        return
     if value < 0 or value > UNSIGNED_VARINT_MAX:
         raise Misuse(f"{value} is not an unsigned 32-bit number")
     while value > 0x7F:

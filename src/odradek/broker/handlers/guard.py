@@ -67,7 +67,13 @@ def guarded(access: Access, api_key: int, handler: Handler) -> Handler:
     rule = RULES[api_key]
     on_controller = RULES_ON_CONTROLLER.get(api_key, rule)
 
-    def handle(node: Node, request: Message, context: RequestContext) -> Any:  # a response or an awaitable, like the handler
+    def handle_whole(node: Node, request: Message, context: RequestContext) -> Any:  # a response or an awaitable, like the handler
+        """Without items to check, the authorization needs no time slices."""
+        applied = on_controller if on_controller is not rule and is_for_controller(node.settings, context) else rule
+        refusal = _refusal_of_request(access, applied, request, context)
+        return handler(node, request, context) if refusal is None else refusal
+
+    def handle(node: Node, request: Message, context: RequestContext) -> Any:  # as above
         return node.slices.run(authorize(node, request, context))
 
     def authorize(node: Node, request: Message, context: RequestContext) -> Steps[Any]:
@@ -77,10 +83,9 @@ def guarded(access: Access, api_key: int, handler: Handler) -> Handler:
             applied = Rule()
         refused: list[Message] = []
         if applied.instead is None or not access.suffices(context, applied.instead.operation, ResourceKind.CLUSTER):
-            for need in applied.whole:
-                code = _refusal_of_all(access, need, request, context)
-                if code is not ErrorCode.NONE:
-                    return refusals.refusal(request, context, code, REFUSED)
+            refusal = _refusal_of_request(access, applied, request, context)
+            if refusal is not None:
+                return refusal
             if applied.each is not None:
                 refused = yield from _take_out(access, node, applied.each, request, context)
         elif applied.shown is not None:
@@ -91,7 +96,8 @@ def guarded(access: Access, api_key: int, handler: Handler) -> Handler:
             return handler(node, request, context)
         return _respond(access, node, request, context, handler, applied, refused)
 
-    return handle
+    has_items = any(it.each or it.shown or it.instead for it in (rule, on_controller))
+    return handle if has_items or api_key in (api_keys.DESCRIBE_CONFIGS, api_keys.CREATE_TOPICS) else handle_whole
 
 
 async def _respond(
@@ -119,14 +125,16 @@ async def _respond(
     return response
 
 
-def _refusal_of_all(access: Access, need: Need, request: Message, context: RequestContext) -> ErrorCode:
-    assert need.resource is not None, "what the whole request is about has one type"
-    name = getattr(request, need.path[0]) if need.path else CLUSTER_NAME
-    if access.may(context, need.operation, need.resource, name or ""):
-        return ErrorCode.NONE
-    if need.operation is AclOperation.CLUSTER_ACTION:
-        _tell_of_stranger(context)
-    return CODE_BY_RESOURCE[need.resource]
+def _refusal_of_request(access: Access, rule: Rule, request: Message, context: RequestContext) -> Message | None:
+    """Return the error response if the client lacks a permission for the whole request."""
+    for operation, resource, path in rule.whole:
+        assert resource is not None, "what the whole request is about has one type"
+        name = getattr(request, path[0]) if path else CLUSTER_NAME
+        if not access.may(context, operation, resource, name or ""):
+            if operation is AclOperation.CLUSTER_ACTION:
+                _tell_of_stranger(context)
+            return refusals.refusal(request, context, CODE_BY_RESOURCE[resource], REFUSED)
+    return None
 
 
 def _tell_of_stranger(context: RequestContext) -> None:

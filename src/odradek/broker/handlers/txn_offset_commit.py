@@ -65,7 +65,9 @@ async def handle(node: Node, request: TxnOffsetCommitRequest, context: RequestCo
     # The partitions that do not exist come first.
     by_topic: dict[tuple[str, Uuid], TxnOffsetCommitResponseTopic] = {}
     for (name, topic_id, index), code in codes.items():
-        result = by_topic.setdefault((name, topic_id), TxnOffsetCommitResponseTopic(name, topic_id, []))
+        result = by_topic.get((name, topic_id))
+        if result is None:
+            result = by_topic[name, topic_id] = TxnOffsetCommitResponseTopic(name, topic_id, [])
         result.partitions.append(TxnOffsetCommitResponsePartition(index, code))
     return TxnOffsetCommitResponse(topics=list(by_topic.values()))
 

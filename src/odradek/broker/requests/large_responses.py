@@ -58,7 +58,8 @@ def _nested_fields(structure_type: Any) -> tuple[str, ...]:
 def count_entries(structure: object, count_max: int) -> int:
     """Count `structure` and its array entries at any depth. Counting stops once the result exceeds `count_max`."""
     count = 1
-    for name in _nested_fields(cast(Any, type(structure))):
+    structure_type: Any = type(structure)
+    for name in _nested_fields(structure_type):
         value = getattr(structure, name)
         if not value or type(value) is EncodedArray:
             continue

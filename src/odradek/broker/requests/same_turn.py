@@ -46,7 +46,7 @@ def drive(handling: Handling, done: Done, tasks: Tasks) -> None:
     try:
         awaited: object = handling.send(None)
     except StopIteration as end:
-        done(cast(Message, end.value))
+        done(end.value)
     except Exception as error:  # the caller turns any exception into a response
         done(error)
     else:

@@ -11,7 +11,8 @@ def is_for_all(topic: str) -> bool:
     return True
 
 
-@dataclass(frozen=True, slots=True)
+# Not frozen, which would make its creation three times as expensive for every heartbeat.
+@dataclass(slots=True)
 class Caller:
     """The client that sent a request. `client_host` has the format used in records: a slash and the address.
 

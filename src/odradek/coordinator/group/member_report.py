@@ -29,6 +29,8 @@ class MemberReport(Generic[Owned]):
 def next_report(previous: MemberReport[Owned] | None, epoch: int, owned: Owned | None) -> MemberReport[Owned]:
     """Apply a heartbeat. `owned` is None if the heartbeat has no list, which means that it is unchanged."""
     if owned is None and previous is not None:
+        if epoch == previous.epoch:
+            return previous
         owned = previous.owned
     return MemberReport(epoch, owned)
 

@@ -98,8 +98,10 @@ class TransactionIndex:
 
         The second value is True if no later segment can contain another one.
         """
-        found = []
+        found: list[AbortedTransaction] = []
         entries = self.entries(never_waits=never_waits)
+        if not entries:
+            return found, False
         for index in range(bisect_left(entries, first_offset, key=_LAST_OFFSET), len(entries)):
             aborted = entries[index]
             if aborted.first_offset < upper_bound:

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Sequence
 from enum import Enum
 from typing import Final, final
 
-from odradek.base.error_codes import ErrorCode
+from odradek.base.error_codes import NO_ERROR, ErrorCode
 from odradek.base.errors import ProtocolViolation
 from odradek.base.identifiers import Uuid
 from odradek.base.java_hashes import in_hash_map_order
@@ -398,46 +398,46 @@ class ClassicGroup:
                 return ErrorCode.UNKNOWN_MEMBER_ID
             if known != member_id:
                 return ErrorCode.FENCED_INSTANCE_ID
-        return ErrorCode.NONE if member_id in self.members else ErrorCode.UNKNOWN_MEMBER_ID
+        return NO_ERROR if member_id in self.members else ErrorCode.UNKNOWN_MEMBER_ID
 
     def refusal_of_commit(self, member_id: str, instance_id: str | None, epoch: int, *, is_transactional: bool, version: int) -> ErrorCode:
         if self.state is ClassicState.DEAD:
             return ErrorCode.COORDINATOR_NOT_AVAILABLE
         if epoch < 0 and self.state is ClassicState.EMPTY:
             # An admin client or a consumer without group management may commit while the group is empty.
-            return ErrorCode.NONE
+            return NO_ERROR
         if not member_id and not is_transactional:
             # librdkafka drops its member id when its session times out, and can then still send a queued commit with its instance id.
             # Apache Kafka returns FENCED_INSTANCE_ID, which is fatal, although no other consumer has that instance id.
             return ErrorCode.UNKNOWN_MEMBER_ID
         if epoch >= 0 or member_id or instance_id is not None:
             code = self.refusal_of_member(member_id, instance_id)
-            if code is not ErrorCode.NONE:
+            if code is not NO_ERROR:
                 return code
             if epoch != self.generation:
                 return ErrorCode.ILLEGAL_GENERATION
         if not is_transactional and self.state is ClassicState.COMPLETING_REBALANCE:
             # The member knows the new generation, but its partitions may have been reassigned.
             return ErrorCode.REBALANCE_IN_PROGRESS
-        return ErrorCode.NONE
+        return NO_ERROR
 
     def refusal_of_partition_commit(self, member_id: str, epoch: int, topic: str, topic_id: Uuid, partition: int) -> ErrorCode:
-        return ErrorCode.NONE
+        return NO_ERROR
 
     def refusal_of_fetch(self, member_id: str | None, epoch: int) -> ErrorCode:
-        return ErrorCode.GROUP_ID_NOT_FOUND if self.state is ClassicState.DEAD else ErrorCode.NONE
+        return ErrorCode.GROUP_ID_NOT_FOUND if self.state is ClassicState.DEAD else NO_ERROR
 
     def refusal_of_offset_deletion(self) -> ErrorCode:
         if self.state is ClassicState.DEAD:
             return ErrorCode.GROUP_ID_NOT_FOUND
         if self.state is not ClassicState.EMPTY and not self.uses_consumer_protocol:
             return ErrorCode.NON_EMPTY_GROUP
-        return ErrorCode.NONE
+        return NO_ERROR
 
     def refusal_of_deletion(self) -> ErrorCode:
         if self.state is ClassicState.DEAD:
             return ErrorCode.GROUP_ID_NOT_FOUND
-        return ErrorCode.NONE if self.state is ClassicState.EMPTY else ErrorCode.NON_EMPTY_GROUP
+        return NO_ERROR if self.state is ClassicState.EMPTY else ErrorCode.NON_EMPTY_GROUP
 
     # Offsets
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import final
 
-from odradek.base.error_codes import ErrorCode
+from odradek.base.error_codes import NO_ERROR, ErrorCode
 from odradek.coordinator.group.classic.group import ClassicGroup, ClassicMember, ClassicState
 from odradek.coordinator.group.classic.rebalance import ClassicRebalance
 from odradek.coordinator.shard import Moment, Outcome, Ticket
@@ -26,9 +26,9 @@ class ClassicRequests:
     def sync(self, group: ClassicGroup, ticket: Ticket, request: SyncGroupRequest, now: Moment) -> Outcome:
         """Store the leader's assignment, and return each member's part once it is available."""
         code = _refusal_of_sync(group, request)
-        if code is ErrorCode.NONE and group.state is ClassicState.PREPARING_REBALANCE:
+        if code is NO_ERROR and group.state is ClassicState.PREPARING_REBALANCE:
             code = ErrorCode.REBALANCE_IN_PROGRESS
-        if code is not ErrorCode.NONE:
+        if code is not NO_ERROR:
             return Outcome.respond(ticket, SyncGroupResponse(error_code=code))
         member = group.members[request.member_id]
         self._rebalance.note_sync(group, request.member_id)
@@ -51,7 +51,7 @@ class ClassicRequests:
         # The record carries the timestamp of CompletingRebalance, because writing it is what makes the group Stable.
         outcome.records.append(group.record())
         group.transition_to(ClassicState.STABLE, now.wall_ms)
-        self._rebalance.respond_to_syncs(group, ErrorCode.NONE, now, outcome)
+        self._rebalance.respond_to_syncs(group, NO_ERROR, now, outcome)
         responses = list(outcome.responses)
 
         def refuse(late: Moment) -> Outcome:
@@ -72,9 +72,9 @@ class ClassicRequests:
         if group.state is ClassicState.DEAD:
             return Outcome.respond(ticket, HeartbeatResponse(error_code=ErrorCode.COORDINATOR_NOT_AVAILABLE))
         code = group.refusal_of_member(request.member_id, request.group_instance_id)
-        if code is ErrorCode.NONE and request.generation_id != group.generation:
+        if code is NO_ERROR and request.generation_id != group.generation:
             code = ErrorCode.ILLEGAL_GENERATION
-        if code is ErrorCode.NONE:
+        if code is NO_ERROR:
             self._rebalance.keep_alive(group, group.members[request.member_id], now)
             if group.state is ClassicState.PREPARING_REBALANCE:
                 code = ErrorCode.REBALANCE_IN_PROGRESS
@@ -88,7 +88,7 @@ class ClassicRequests:
         if group.state is ClassicState.DEAD:
             return Outcome.respond(ticket, LeaveGroupResponse(error_code=ErrorCode.COORDINATOR_NOT_AVAILABLE))
         responses = [self._leave_one(group, identity, outcome) for identity in request.members]
-        if any(response.error_code == ErrorCode.NONE for response in responses):
+        if any(response.error_code == NO_ERROR for response in responses):
             if group.state in (ClassicState.STABLE, ClassicState.COMPLETING_REBALANCE):
                 self._rebalance.prepare_or_complete(group, now, outcome)
             else:
@@ -106,7 +106,7 @@ class ClassicRequests:
         if not member_id and identity.group_instance_id is not None:
             member_id = group.static_members.get(identity.group_instance_id, "")
         code = group.refusal_of_member(member_id, identity.group_instance_id)
-        if code is not ErrorCode.NONE:
+        if code is not NO_ERROR:
             response.error_code = code
             return response
         self._rebalance.forget_session(group, member_id)
@@ -144,11 +144,11 @@ def _refusal_of_sync(group: ClassicGroup, request: SyncGroupRequest) -> ErrorCod
     if group.state is ClassicState.DEAD:
         return ErrorCode.COORDINATOR_NOT_AVAILABLE
     code = group.refusal_of_member(request.member_id, request.group_instance_id)
-    if code is not ErrorCode.NONE:
+    if code is not NO_ERROR:
         return code
     if request.generation_id != group.generation:
         return ErrorCode.ILLEGAL_GENERATION
     for said, known in ((request.protocol_type, group.protocol_type), (request.protocol_name, group.protocol_name)):
         if said is not None and known is not None and said != known:
             return ErrorCode.INCONSISTENT_GROUP_PROTOCOL
-    return ErrorCode.NONE
+    return NO_ERROR

@@ -90,21 +90,29 @@ class ConsumerHeartbeat:
         """Validate the parts of the request that do not depend on the group."""
         epoch = request.member_epoch
         needs_id = caller.api_version >= OWN_MEMBER_ID_SINCE_VERSION or epoch > 0 or epoch == LEAVE_EPOCH
-        _refuse_if(needs_id and not request.member_id.strip(), "MemberId can't be empty.")
-        _refuse_if(not request.group_id.strip(), "GroupId can't be empty.")
-        _refuse_if(request.instance_id is not None and not request.instance_id.strip(), "InstanceId can't be empty.")
-        _refuse_if(request.rack_id is not None and not request.rack_id.strip(), "RackId can't be empty.")
+        if needs_id and not request.member_id.strip():
+            raise _invalid("MemberId can't be empty.")
+        if not request.group_id.strip():
+            raise _invalid("GroupId can't be empty.")
+        if request.instance_id is not None and not request.instance_id.strip():
+            raise _invalid("InstanceId can't be empty.")
+        if request.rack_id is not None and not request.rack_id.strip():
+            raise _invalid("RackId can't be empty.")
         if epoch == JOIN_EPOCH:
-            _refuse_if(request.rebalance_timeout_ms == NO_TIMEOUT, "RebalanceTimeoutMs must be provided in first request.")
-            _refuse_if(
-                request.topic_partitions is None or bool(request.topic_partitions), "TopicPartitions must be empty when (re-)joining."
-            )
-            is_unsubscribed = request.subscribed_topic_names is None and request.subscribed_topic_regex is None
-            _refuse_if(is_unsubscribed, "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.")
-        _refuse_if(epoch == STATIC_LEAVE_EPOCH and request.instance_id is None, "InstanceId can't be null.")
-        _refuse_if(epoch < STATIC_LEAVE_EPOCH, "MemberEpoch is invalid.")
+            if request.rebalance_timeout_ms == NO_TIMEOUT:
+                raise _invalid("RebalanceTimeoutMs must be provided in first request.")
+            if request.topic_partitions is None or request.topic_partitions:
+                raise _invalid("TopicPartitions must be empty when (re-)joining.")
+            if request.subscribed_topic_names is None and request.subscribed_topic_regex is None:
+                raise _invalid("Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.")
+        if epoch == STATIC_LEAVE_EPOCH and request.instance_id is None:
+            raise _invalid("InstanceId can't be null.")
+        if epoch < STATIC_LEAVE_EPOCH:
+            raise _invalid("MemberEpoch is invalid.")
+        if request.server_assignor is None:
+            return
         assignors = self._settings_of(request.group_id).consumer_assignors
-        if request.server_assignor is not None and request.server_assignor not in assignors:
+        if request.server_assignor not in assignors:
             raise Refused(
                 ErrorCode.UNSUPPORTED_ASSIGNOR,
                 f"ServerAssignor {request.server_assignor} is not supported. Supported assignors: {', '.join(assignors)}.",
@@ -234,6 +242,8 @@ class ConsumerHeartbeat:
     def _take_what_is_said(self, work: Working, request: ConsumerGroupHeartbeatRequest, caller: Caller) -> None:
         """Update the member from the request. Clients send only changed fields; null or -1 means unchanged."""
         before = work.before
+        if _repeats_member(before, request, caller):
+            return
         names = request.subscribed_topic_names
         work.member = replace(
             before,
@@ -309,9 +319,24 @@ def _assignment(member: ConsumerMember) -> Assignment:
     )
 
 
-def _refuse_if(is_wrong: bool, message: str) -> None:
-    if is_wrong:
-        raise Refused(ErrorCode.INVALID_REQUEST, message)
+def _invalid(message: str) -> Refused:
+    return Refused(ErrorCode.INVALID_REQUEST, message)
+
+
+def _repeats_member(member: ConsumerMember, request: ConsumerGroupHeartbeatRequest, caller: Caller) -> bool:
+    """Whether the request changes none of the member's fields, like nearly every heartbeat."""
+    names = request.subscribed_topic_names
+    return (
+        request.instance_id in (None, member.instance_id)
+        and request.rack_id in (None, member.rack_id)
+        and request.rebalance_timeout_ms in (NO_TIMEOUT, member.rebalance_timeout_ms)
+        and request.server_assignor in (None, member.assignor)
+        and (names is None or frozenset(names) == member.topic_names)
+        and request.subscribed_topic_regex in (None, member.topic_regex)
+        and caller.client_id == member.client_id
+        and caller.client_host == member.client_host
+        and member.classic is None
+    )
 
 
 def _refuse_wrong_epoch(group: ConsumerGroup, member: ConsumerMember, request: ConsumerGroupHeartbeatRequest) -> None:

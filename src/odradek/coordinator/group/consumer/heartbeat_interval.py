@@ -17,6 +17,7 @@ from odradek.coordinator.group.settings import GroupSettings
 # Maximum heartbeats per millisecond from one rebalancing group. A group of a thousand rebalances as fast as a small one, and a larger group
 # does not starve the coordinator's other groups.
 SETTLING_MEMBERS_PER_MS: Final = 1
+_UNRELEASED: Final = MemberState.UNRELEASED_PARTITIONS
 
 
 def heartbeat_interval_ms(group: ConsumerGroup, member: ConsumerMember, settings: GroupSettings, now_ms: int, *, has_changed: bool) -> int:
@@ -30,10 +31,7 @@ def heartbeat_interval_ms(group: ConsumerGroup, member: ConsumerMember, settings
     """
     usual_ms = settings.consumer_heartbeat_interval_ms
     is_settling = (
-        has_changed
-        or group.epoch > group.target_epoch
-        or member.state is MemberState.UNRELEASED_PARTITIONS
-        or group.is_assigned_too_recently(usual_ms, now_ms)
+        has_changed or group.epoch > group.target_epoch or member.state is _UNRELEASED or group.is_assigned_too_recently(usual_ms, now_ms)
     )
     if not is_settling:
         return usual_ms

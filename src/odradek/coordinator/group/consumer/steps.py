@@ -99,8 +99,9 @@ class ConsumerSteps:
 
     def take(self, work: Working, now: Moment) -> None:
         """Run all steps for an updated member: append the records and reconcile `work.member`."""
-        names_changed = work.member.topic_names != work.before.topic_names
-        if work.member != work.before:
+        is_same = work.member is work.before
+        names_changed = not is_same and work.member.topic_names != work.before.topic_names
+        if not is_same and work.member != work.before:
             work.records.append(consumer_records.member_subscription(work.group.group_id, work.member))
         regex_changed = self._resolve_regexes(work, now)
         is_changed = names_changed or regex_changed or work.is_rebalance_due or _changes_assignor(work)

@@ -210,13 +210,11 @@ class ShareHeartbeat:
 
 def _updated(member: ShareMember, request: ShareGroupHeartbeatRequest, caller: Caller) -> ShareMember:
     """Apply the request to the member. Null fields are unchanged."""
-    return replace(
-        member,
-        rack_id=member.rack_id if request.rack_id is None else request.rack_id,
-        topic_names=member.topic_names if request.subscribed_topic_names is None else frozenset(request.subscribed_topic_names),
-        client_id=caller.client_id,
-        client_host=caller.client_host,
-    )
+    rack_id = member.rack_id if request.rack_id is None else request.rack_id
+    names = member.topic_names if request.subscribed_topic_names is None else frozenset(request.subscribed_topic_names)
+    if (rack_id, names, caller.client_id, caller.client_host) == (member.rack_id, member.topic_names, member.client_id, member.client_host):
+        return member
+    return replace(member, rack_id=rack_id, topic_names=names, client_id=caller.client_id, client_host=caller.client_host)
 
 
 def _subscribed_names(members: Iterable[ShareMember]) -> frozenset[str]:
