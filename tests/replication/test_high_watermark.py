@@ -12,7 +12,7 @@ offsets = st.integers(0, 100)
 
 @given(current=offsets, ends=st.lists(offsets, min_size=1, max_size=5), wanted=st.integers(1, 5))
 def test_high_watermark_is_the_least_log_end_in_sync_and_monotonic(current: int, ends: list[int], wanted: int) -> None:
-    after = next_high_watermark(current, ends, in_sync_count=len(ends), replicas_min_in_sync=wanted)
+    after = next_high_watermark(current, min(ends), in_sync_count=len(ends), replicas_min_in_sync=wanted)
 
     if len(ends) < wanted:
         assert after == current

@@ -58,7 +58,8 @@ def test_fetch_of_an_earlier_run_of_the_broker_says_nothing_any_more() -> None:
 
     leader.on_fetch(NEAR, 10, 52, log_end_offset=10, now_ms=3)
 
-    assert sorted(leader.end_offsets(3)) == [-1, 4]
+    assert leader.lowest_end_offset(10, 3) == -1
+    assert [leader.is_awaited(replica, 3) for replica in (NEAR, FAR)] == [True, True]
 
 
 def test_follower_joins_when_it_has_what_is_committed_and_its_broker_serves() -> None:
@@ -73,20 +74,20 @@ def test_follower_joins_when_it_has_what_is_committed_and_its_broker_serves() ->
 def test_high_watermark_waits_for_whoever_may_have_joined() -> None:
     leader = replicas((LEADER,))
     leader.on_fetch(NEAR, 7, 52, log_end_offset=10, now_ms=1)
-    assert leader.end_offsets(2) == []
+    assert leader.lowest_end_offset(11, 2) == 11
 
     proposal = propose(leader, 2, high_watermark=7)
 
-    assert leader.end_offsets(2) == [7]
+    assert leader.lowest_end_offset(11, 2) == 7
     # No response: the change may have been made. Another proposal would forget the replica that can be elected.
     leader.repeat()
     leader.on_fetch(FAR, 10, 53, log_end_offset=10, now_ms=LAG_MAX_MS * 2)
-    assert sorted(leader.end_offsets(LAG_MAX_MS * 4)) == [7]
+    assert leader.lowest_end_offset(11, LAG_MAX_MS * 4) == 7
     assert propose(leader, LAG_MAX_MS * 4, high_watermark=7) is proposal
     assert propose(leader, LAG_MAX_MS * 4, high_watermark=7) is None
 
     leader.withdraw()
-    assert leader.end_offsets(LAG_MAX_MS * 4) == []
+    assert leader.lowest_end_offset(11, LAG_MAX_MS * 4) == 11
 
 
 def test_registration_settles_a_proposal() -> None:
@@ -119,7 +120,7 @@ def test_follower_that_the_controller_removed_rejoins_only_after_a_new_fetch() -
 
     leader.on_registration((LEADER, NEAR, FAR), (LEADER,))
 
-    assert leader.end_offsets(2) == []
+    assert leader.lowest_end_offset(11, 2) == 11
     assert propose(leader, 2, high_watermark=10) is None
     leader.on_fetch(NEAR, 10, 52, log_end_offset=10, now_ms=3)
     assert propose(leader, 4, high_watermark=10) == Proposal({LEADER: -1, NEAR: 52}, 4, 7)

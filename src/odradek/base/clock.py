@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import time
-from typing import Protocol
+from time import monotonic
+from typing import Protocol, final
 
 
 class Clock(Protocol):
@@ -18,6 +19,7 @@ class Clock(Protocol):
         ...
 
 
+@final
 class SystemClock:
     """The machine's clocks."""
 
@@ -27,7 +29,15 @@ class SystemClock:
         return time.time_ns() // 1_000_000
 
     def monotonic_ms(self) -> int:
-        return time.monotonic_ns() // 1_000_000
+        # Nanoseconds would be a long integer on the heap.
+        return int(monotonic() * 1000)
+
+
+def monotonic_ms_of(clock: Clock) -> int:
+    """`clock.monotonic_ms()` for compiled callers. They call the system's clock directly, instead of looking up its method."""
+    if isinstance(clock, SystemClock):
+        return clock.monotonic_ms()
+    return clock.monotonic_ms()
 
 
 class ManualClock:

@@ -100,7 +100,7 @@ CALLBACKS: Final[Mapping[str, Failure]] = {
     "broker.fetch.cold_reads._begin": Failure(GIVEN_UP, "one fetch waits for its deadline"),
     "broker.fetch.remote_threads._begin_waiting": Failure(GIVEN_UP, "one remote read, whose client times out"),
     "broker.produce.schemas.lookups.start": Failure(GIVEN_UP, "nothing: the callback only cleans up"),
-    "broker.replicas.follower_fetchers._ask": Failure(GIVEN_UP, "the fetcher continues when its write completes or its request times out"),
+    "broker.replicas.fetch_cycle.send_next": Failure(GIVEN_UP, "the fetcher continues when its write completes or its request times out"),
     "net.workers.open": Failure(AGAIN, "nothing: each task's callback handles its own failure"),
     "net.workers.submit": Failure(GIVEN_UP, "the connection sends nothing more, and its client reconnects"),
     "broker.replicas.large_writes._run": Failure(AGAIN, "a thread's write becomes visible with the next write to that log"),

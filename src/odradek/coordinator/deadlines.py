@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Hashable
 from heapq import heapify, heappop, heappush
-from itertools import count
 from typing import Final, Generic, TypeVar, final
 
 # The heap is rebuilt when stale entries (cancelled or moved earlier) exceed this count and half of the heap. Otherwise members that join
@@ -32,13 +31,13 @@ class _Deadline(Generic[Action]):
 class Deadlines(Generic[Action]):
     """The scheduled actions of a shard. Times are monotonic milliseconds."""
 
-    __slots__ = ("_by_name", "_heap", "_numbers")
+    __slots__ = ("_by_name", "_heap", "_last_number")
 
     def __init__(self) -> None:
         self._by_name: dict[Hashable, _Deadline[Action]] = {}
         # (time, sequence number, name). Entries of moved or cancelled deadlines are detected when they are popped.
         self._heap: list[tuple[int, int, Hashable]] = []
-        self._numbers = count()
+        self._last_number = 0
 
     def __len__(self) -> int:
         return len(self._by_name)
@@ -54,12 +53,12 @@ class Deadlines(Generic[Action]):
     def set(self, name: Hashable, at_ms: int, action: Action) -> None:
         """Schedule `action` at `at_ms`, replacing any deadline with the same name."""
         before = self._by_name.get(name)
-        number = next(self._numbers)
         if before is not None and before.at_ms <= at_ms:
             # The existing heap entry is pushed again with the later time when it is popped.
             before.at_ms = at_ms
             before.action = action
             return
+        number = self._last_number = self._last_number + 1
         self._by_name[name] = _Deadline(at_ms, number, action)
         heappush(self._heap, (at_ms, number, name))
         if len(self._heap) > 2 * len(self._by_name) + STALE_MIN:

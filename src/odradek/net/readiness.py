@@ -31,6 +31,9 @@ READY_MAX: Final = 256
 # The number of callbacks after which the event loop gets control, to run work that does not come from a socket.
 CALLS_MAX: Final = 32
 
+# Read twice per turn, without looking it up in its module.
+_monotonic: Final = time.monotonic
+
 Callback = Callable[[], None]
 
 
@@ -159,12 +162,12 @@ class EpollReadiness:
         """
         self.is_wanted = False
         # The same clock as `loop.time`, without the cost of a Python call after every turn.
-        now_s = time.monotonic()
+        now_s = _monotonic()
         deadline_s = now_s + timeout_s
         while True:
             self._turn.scheduler.review(now_s - self._woke_s)
             ready = self._wait(timeout_s)
-            self._woke_s = time.monotonic()
+            self._woke_s = _monotonic()
             self._idle_s += self._woke_s - now_s
             if not ready:
                 return False
@@ -172,7 +175,7 @@ class EpollReadiness:
                 return True
             if self.is_wanted:
                 return False
-            now_s = time.monotonic()
+            now_s = _monotonic()
             if timeout_s >= 0:
                 timeout_s = deadline_s - now_s
                 if timeout_s <= 0:

@@ -11,7 +11,7 @@ from typing import Final, final
 from librt.strings import BytesWriter, write_i16_be, write_i32_be, write_i64_be
 from mypy_extensions import i16, i32, i64, u8
 
-from odradek.records.header import ATTRIBUTES_POSITION, CURRENT_MAGIC, LENGTH_END
+from odradek.records.header import ATTRIBUTES_POSITION, CURRENT_MAGIC, LENGTH_END, TRANSACTIONAL_FLAG
 from odradek.wire.checksum import crc32c
 
 NOBODY: Final[i64] = -1
@@ -50,6 +50,14 @@ class PlainBatch:
     def encoded(self, base_sequence: i64) -> bytes:
         """Encode the batch, which must not be empty. The log assigns the offset and leader epoch."""
         return batch_around(self._body.getvalue(), self._count, 0, self._timestamp_ms, NOBODY, NOBODY, base_sequence, 0, NOBODY)
+
+    def transactional(self, producer: tuple[int, int], base_sequence: i64, base_offset: i64, leader_epoch: i64) -> bytes:
+        """Encode the batch as part of the transaction of `producer`, which is an id and an epoch."""
+        body = self._body.getvalue()
+        producer_id, epoch = producer
+        return batch_around(
+            body, self._count, TRANSACTIONAL_FLAG, self._timestamp_ms, producer_id, epoch, base_sequence, base_offset, leader_epoch
+        )
 
 
 def _field_size(field: bytes | None) -> i64:

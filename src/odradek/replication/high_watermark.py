@@ -9,19 +9,13 @@ end offset.
 from __future__ import annotations
 
 
-def next_high_watermark(current: int, log_end_offsets_in_sync: list[int], *, in_sync_count: int, replicas_min_in_sync: int) -> int:
+def next_high_watermark(current: int, lowest_end_offset: int, *, in_sync_count: int, replicas_min_in_sync: int) -> int:
     """Return the high watermark after a log end offset has moved.
 
-    `log_end_offsets_in_sync` includes the leader and every follower that counts. `replicas_min_in_sync` is the effective value, capped at
-    the replication factor.
+    `lowest_end_offset` covers the leader and every follower that counts. `replicas_min_in_sync` is the effective value, capped at the
+    replication factor.
     """
-    if in_sync_count < replicas_min_in_sync:
-        return current
-    lowest: int | None = None
-    for log_end_offset in log_end_offsets_in_sync:
-        if lowest is None or log_end_offset < lowest:
-            lowest = log_end_offset
-    return current if lowest is None else max(current, lowest)
+    return current if in_sync_count < replicas_min_in_sync else max(current, lowest_end_offset)
 
 
 def effective_min_in_sync(replicas_min_in_sync: int, replicas_count: int) -> int:

@@ -10,26 +10,41 @@ it sent after it last left the ISR. The driver sends the proposals and reports t
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
-from typing import NamedTuple, final
+from typing import Final, NamedTuple, final
 
-UNKNOWN = -1
+UNKNOWN: Final = -1
 # A fetch that waits, or finds the response full, also repeats its offset a few times.
-STUCK_FETCHES = 8
+STUCK_FETCHES: Final = 8
 
 
-@dataclass(slots=True)
+@final
 class FollowerProgress:
     """One follower's replication state. `end_offset` is its last fetch offset; a time of -1 means never."""
 
-    end_offset: int = UNKNOWN
-    log_start_offset: int = UNKNOWN
-    broker_epoch: int = UNKNOWN
-    caught_up_at_ms: int = UNKNOWN
-    fetched_at_ms: int = UNKNOWN
-    leader_end_at_fetch: int = UNKNOWN
-    # How often it has fetched `end_offset` again, although the leader had records there.
-    repeats_count: int = 0
+    __slots__ = (
+        "broker_epoch",
+        "caught_up_at_ms",
+        "end_offset",
+        "fetched_at_ms",
+        "is_in_sync",
+        "leader_end_at_fetch",
+        "log_start_offset",
+        "repeats_count",
+        "replica",
+    )
+
+    def __init__(self, replica: int) -> None:
+        self.replica = replica
+        # Whether it is in the ISR that the controller has confirmed.
+        self.is_in_sync = False
+        self.end_offset = UNKNOWN
+        self.log_start_offset = UNKNOWN
+        self.broker_epoch = UNKNOWN
+        self.caught_up_at_ms = UNKNOWN
+        self.fetched_at_ms = UNKNOWN
+        self.leader_end_at_fetch = UNKNOWN
+        # How often it has fetched `end_offset` again, although the leader had records there.
+        self.repeats_count = 0
 
 
 class Proposal(NamedTuple):
@@ -63,12 +78,25 @@ class InSyncReplicas:
         self._proposal: Proposal | None = None
         self._is_to_repeat = False
         self._start_offset_min = 0
-        # Each ISR member gets the full lag time to send its first fetch.
-        self._followers = {
-            replica: FollowerProgress(caught_up_at_ms=now_ms if replica in self._in_sync else UNKNOWN)
-            for replica in replicas
-            if replica != leader_id
-        }
+        self._followers: list[FollowerProgress] = []
+        self._set_followers(replicas)
+        for follower in self._followers:
+            if follower.is_in_sync:
+                # Each ISR member gets the full lag time to send its first fetch.
+                follower.caught_up_at_ms = now_ms
+
+    def _set_followers(self, replicas: Iterable[int]) -> None:
+        others = [replica for replica in dict.fromkeys(replicas) if replica != self._leader_id]
+        self._followers = [self.progress_of(replica) or FollowerProgress(replica) for replica in others]
+        for follower in self._followers:
+            follower.is_in_sync = follower.replica in self._in_sync
+
+    def progress_of(self, replica: int) -> FollowerProgress | None:
+        """A partition has so few replicas that a search is faster than a dictionary."""
+        for follower in self._followers:
+            if follower.replica == replica:
+                return follower
+        return None
 
     @property
     def in_sync(self) -> frozenset[int]:
@@ -85,7 +113,7 @@ class InSyncReplicas:
 
     def is_settled(self, log_end_offset: int) -> bool:
         """Whether the ISR is complete and every follower is at the log end offset, so that `propose` would return None."""
-        for follower in self._followers.values():
+        for follower in self._followers:
             if follower.end_offset != log_end_offset:
                 return False
         return self.is_complete
@@ -95,14 +123,13 @@ class InSyncReplicas:
         before, self._in_sync = self._in_sync, frozenset(in_sync)
         self._forget_progress(before - self._in_sync)
         self._proposal = None
-        known = self._followers
-        self._followers = {replica: known.get(replica) or FollowerProgress() for replica in replicas if replica != self._leader_id}
+        self._set_followers(replicas)
 
     def on_fetch(
         self, replica: int, end_offset: int, broker_epoch: int, *, log_end_offset: int, now_ms: int, log_start_offset: int = UNKNOWN
     ) -> bool:
         """Record a follower's fetch from `end_offset`, and return whether its log start offset has advanced."""
-        follower = self._followers.get(replica)
+        follower = self.progress_of(replica)
         if follower is None or UNKNOWN < broker_epoch < follower.broker_epoch:
             # Ignore a parked fetch from an earlier incarnation, whose unflushed records may have been lost in a power loss.
             return False
@@ -126,19 +153,19 @@ class InSyncReplicas:
 
     def is_stuck(self, replica: int) -> bool:
         """Whether the follower keeps rejecting a batch. This is true at ever longer intervals: after 8, 16, 32 and so on repeats."""
-        follower = self._followers.get(replica)
+        follower = self.progress_of(replica)
         repeats_count = 0 if follower is None else follower.repeats_count
         return repeats_count >= STUCK_FETCHES and repeats_count.bit_count() == 1
 
     def on_standstill(self, deaf_ms: int, now_ms: int) -> None:
         """Do not count `deaf_ms`, for which the leader itself was stalled, as follower lag."""
-        for follower in self._followers.values():
+        for follower in self._followers:
             if follower.caught_up_at_ms != UNKNOWN:
                 follower.caught_up_at_ms = min(follower.caught_up_at_ms + deaf_ms, now_ms)
 
     def on_leader_truncation(self, log_end_offset: int) -> None:
         """Stop counting the followers' records past the leader's new log end offset. Other records will get those offsets."""
-        for follower in self._followers.values():
+        for follower in self._followers:
             follower.end_offset = min(follower.end_offset, log_end_offset)
 
     def require_log_start(self, offset: int) -> None:
@@ -147,32 +174,45 @@ class InSyncReplicas:
 
     def low_watermark(self, log_start_offset: int, is_alive: Callable[[int], bool]) -> int:
         """Return the smallest log start offset of the leader (`log_start_offset`) and its live followers."""
-        starts = [follower.log_start_offset for replica, follower in self._followers.items() if is_alive(replica)]
+        starts = [follower.log_start_offset for follower in self._followers if is_alive(follower.replica)]
         return min([log_start_offset, *starts])
 
-    def end_offsets(self, now_ms: int) -> list[int]:
-        """Return the log end offsets of all followers that the high watermark must wait for."""
-        counted = self._in_sync if self._proposal is None else self._in_sync.union(self._proposal.broker_epochs)
-        return [
-            follower.end_offset
-            for replica, follower in self._followers.items()
-            # A caught-up follower that is about to join would never reach a high watermark that runs ahead of it.
-            if replica in counted or (self._is_caught_up(follower, now_ms) and self._is_eligible(replica, follower.broker_epoch))
-        ]
+    def has_follower_outside(self) -> bool:
+        """Whether a follower is not in the ISR. Only then does `lowest_end_offset` depend on the time."""
+        for follower in self._followers:  # noqa: SIM110  # a generator would be an object for every fetch
+            if not follower.is_in_sync:
+                return True
+        return False
+
+    def lowest_end_offset(self, leader_end_offset: int, now_ms: int) -> int:
+        """Return the lowest log end offset of the leader and of the followers that the high watermark must wait for."""
+        lowest = leader_end_offset
+        for follower in self._followers:
+            if follower.end_offset < lowest and self._is_awaited(follower, now_ms):
+                lowest = follower.end_offset
+        return lowest
 
     def is_awaited(self, replica: int, now_ms: int) -> bool:
-        """Whether `end_offsets` includes this follower, so that delaying it would delay producers."""
-        if replica in self._in_sync or (self._proposal is not None and replica in self._proposal.broker_epochs):
+        """Whether `lowest_end_offset` includes this follower, so that delaying it would delay producers."""
+        follower = self.progress_of(replica)
+        return self._is_counted(replica) if follower is None else self._is_awaited(follower, now_ms)
+
+    def _is_awaited(self, follower: FollowerProgress, now_ms: int) -> bool:
+        if follower.is_in_sync or self._is_counted(follower.replica):
             return True
-        follower = self._followers.get(replica)
-        return follower is not None and self._is_caught_up(follower, now_ms) and self._is_eligible(replica, follower.broker_epoch)
+        # A caught-up follower that is about to join would never reach a high watermark that runs ahead of it.
+        return self._is_caught_up(follower, now_ms) and self._is_eligible(follower.replica, follower.broker_epoch)
+
+    def _is_counted(self, replica: int) -> bool:
+        """Whether the replica is in the current or in the proposed ISR."""
+        return replica in self._in_sync or (self._proposal is not None and replica in self._proposal.broker_epochs)
 
     def readable_from(self, offset: int) -> list[tuple[int, FollowerProgress]]:
         """Return the in-sync followers that can serve a fetch from `offset`. A lagging follower would make its consumers lag too."""
         return [
-            (replica, follower)
-            for replica, follower in self._followers.items()
-            if replica in self._in_sync and follower.log_start_offset <= offset <= follower.end_offset
+            (follower.replica, follower)
+            for follower in self._followers
+            if follower.is_in_sync and follower.log_start_offset <= offset <= follower.end_offset
         ]
 
     def propose(
@@ -185,8 +225,9 @@ class InSyncReplicas:
             self._is_to_repeat = False
             return self._proposal
         wanted = {self._leader_id}
-        for replica, follower in self._followers.items():
-            if replica in self._in_sync:
+        for follower in self._followers:
+            replica = follower.replica
+            if follower.is_in_sync:
                 if follower.end_offset == log_end_offset or self._is_caught_up(follower, now_ms):
                     wanted.add(replica)
             elif (
@@ -198,7 +239,8 @@ class InSyncReplicas:
                 wanted.add(replica)
         if wanted == self._in_sync:
             return None
-        epochs = {replica: UNKNOWN if replica == self._leader_id else self._followers[replica].broker_epoch for replica in sorted(wanted)}
+        known_epochs = {follower.replica: follower.broker_epoch for follower in self._followers}
+        epochs = {replica: known_epochs.get(replica, UNKNOWN) for replica in sorted(wanted)}
         self._proposal = Proposal(epochs, leader_epoch, partition_epoch)
         return self._proposal
 
@@ -215,7 +257,7 @@ class InSyncReplicas:
     def _forget_progress(self, replicas: Iterable[int]) -> None:
         """Require a new fetch from these followers. The controller may have excluded them because their logs are gone."""
         for replica in replicas:
-            follower = self._followers.get(replica)
+            follower = self.progress_of(replica)
             if follower is not None:
                 follower.end_offset = follower.caught_up_at_ms = follower.leader_end_at_fetch = UNKNOWN
 

@@ -130,7 +130,12 @@ class FrameCursor:
         if size < 0:
             return None
         position = self.take(size)
-        return self.data[position : position + size].decode("utf-8", "replace")
+        encoded = self.data[position : position + size]
+        try:
+            # This is three times faster than decoding with an error handler.
+            return encoded.decode()
+        except UnicodeDecodeError:
+            return encoded.decode("utf-8", "replace")
 
     def skip_client_id(self) -> None:
         size = self.string_size(False)

@@ -44,7 +44,7 @@ class Client:
         is_follower: bool = False,
         uses_topic_ids: bool = False,
     ) -> FetchContext:
-        return self.cache.begin(session_id, epoch, fetches, forget, is_follower=is_follower, uses_topic_ids=uses_topic_ids)
+        return self.cache.begin(session_id, epoch, list(fetches), list(forget), is_follower=is_follower, uses_topic_ids=uses_topic_ids)
 
     def open(self, *fetches: PartitionFetch, is_follower: bool = False) -> int:
         """A session whose first response has nothing but the high watermark 0."""
@@ -58,7 +58,12 @@ def asked(context: FetchContext) -> list[PartitionKey]:
 
 def sent(context: FetchContext, **news: PartitionResult) -> Outcome:
     """The outcome when each partition has the result given under its topic, or no news."""
-    results = [news.get(fetch.topic) or result_of(fetch) for fetch in context.fetches()]
+    results = []
+    for fetch in context.fetches():
+        result = news.get(fetch.topic) or result_of(fetch)
+        # As in `read_all`, a result refers to the session's own fetch.
+        result.fetch = fetch
+        results.append(result)
     error, session_id, selected = context.select(results)
     return error, session_id, [(result.fetch.topic, result.fetch.index) for result in selected]
 

@@ -5,19 +5,17 @@ They show only when a leader is lost at the wrong moment. So leaders are lost al
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from unittest.mock import patch
 
 from odradek.broker.fetch import plan as plan_module
-from odradek.broker.replicas import partition as partition_module
 from odradek.broker.replicas.partition import Partition
 from odradek.controller.partition_change import PartitionChange
 from odradek.metadata.partition_registration import PartitionRegistration
 from odradek.raft.election_state import ElectionState
 from odradek.raft.quorum_state_file import QuorumStateFile
-from odradek.replication.high_watermark import next_high_watermark
 from odradek.replication.in_sync import InSyncReplicas, Proposal
 from tests.simulator.cluster_faults import ClusterFaultBudget, ClusterFaultKind
 from tests.simulator.cluster_moments import BUDGET, MOMENTS_DEFAULT, SETTINGS, simulate_cluster_moments
@@ -73,19 +71,19 @@ moments_of_slow_copies = _in_moments(SLOW, replica_fetch_max_bytes="1", replica_
 def high_watermark_is_one_ahead() -> Iterator[None]:
     """The last record of a partition is committed though only its leader has it."""
 
-    def one_ahead(current: int, log_end_offsets_in_sync: Iterable[int], *, in_sync_count: int, replicas_min_in_sync: int) -> int:
-        ends = list(log_end_offsets_in_sync)
-        found = next_high_watermark(current, ends, in_sync_count=in_sync_count, replicas_min_in_sync=replicas_min_in_sync)
-        return min(found + 1, ends[0])
+    lowest_end_offset = InSyncReplicas.lowest_end_offset
 
-    with patch.object(partition_module, "next_high_watermark", one_ahead):
+    def one_ahead(replicas: InSyncReplicas, leader_end_offset: int, now_ms: int) -> int:
+        return min(lowest_end_offset(replicas, leader_end_offset, now_ms) + 1, leader_end_offset)
+
+    with patch.object(InSyncReplicas, "lowest_end_offset", one_ahead):
         yield
 
 
 @contextmanager
 def high_watermark_waits_for_nobody() -> Iterator[None]:
     """`acks=all` is `acks=1`."""
-    with patch.object(InSyncReplicas, "end_offsets", lambda replicas, now_ms: []):
+    with patch.object(InSyncReplicas, "lowest_end_offset", lambda replicas, leader_end_offset, now_ms: leader_end_offset):
         yield
 
 
@@ -120,11 +118,11 @@ def followers_join_before_they_have_caught_up() -> Iterator[None]:
 def proposed_sets_count_at_once() -> Iterator[None]:
     """A leader that nobody hears any more proposes to be alone in sync, and commits by that (KIP-497 counts the larger set)."""
 
-    def end_offsets(replicas: InSyncReplicas, now_ms: int) -> list[int]:
+    def lowest_end_offset(replicas: InSyncReplicas, leader_end_offset: int, now_ms: int) -> int:
         counted = replicas.in_sync if replicas._proposal is None else replicas._proposal.broker_epochs
-        return [follower.end_offset for replica, follower in replicas._followers.items() if replica in counted]
+        return min([leader_end_offset, *(follower.end_offset for follower in replicas._followers if follower.replica in counted)])
 
-    with patch.object(InSyncReplicas, "end_offsets", end_offsets):
+    with patch.object(InSyncReplicas, "lowest_end_offset", lowest_end_offset):
         yield
 
 

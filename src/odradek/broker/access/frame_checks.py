@@ -12,7 +12,7 @@ from typing import final
 
 from mypy_extensions import i64
 
-from odradek.broker.access.permissions import Access, AccessEvent
+from odradek.broker.access.permissions import CLUSTER, CLUSTER_ACTION, Access, AccessEvent
 from odradek.net.frame_connection import FrameConnection
 from odradek.protocol.apis import API_BY_KEY
 from odradek.security.acl import CLUSTER_NAME, AclOperation, ResourceKind
@@ -51,7 +51,7 @@ class FrameChecks:
 
     def is_from_broker(self) -> bool:
         """Whether the client may send inter-broker requests."""
-        return self.allows(AclOperation.CLUSTER_ACTION, ResourceKind.CLUSTER, CLUSTER_NAME)
+        return self.allows(CLUSTER_ACTION, CLUSTER, CLUSTER_NAME)
 
     def audit(self, data: bytes, start: i64, end: i64) -> None:
         """Record the decisions, because the path has served the frame `data[start:end]`."""

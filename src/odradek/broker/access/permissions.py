@@ -34,9 +34,15 @@ VERDICTS_MAX: Final = 20_000
 VERDICT_NAME_LENGTH_MAX: Final = 255
 
 _NOT_READY: Final = Verdict(False, Reason.NO_ENTRY)
-_READ: Final = AclOperation.READ
-_WRITE: Final = AclOperation.WRITE
-_TOPIC: Final = ResourceKind.TOPIC
+# For the compiled fast paths, to which the lookup of an enum member costs 600 instructions.
+READ: Final = AclOperation.READ
+WRITE: Final = AclOperation.WRITE
+ALTER: Final = AclOperation.ALTER
+CLUSTER_ACTION: Final = AclOperation.CLUSTER_ACTION
+TOPIC: Final = ResourceKind.TOPIC
+GROUP: Final = ResourceKind.GROUP
+CLUSTER: Final = ResourceKind.CLUSTER
+TRANSACTIONAL_ID: Final = ResourceKind.TRANSACTIONAL_ID
 
 
 @final
@@ -82,7 +88,7 @@ class TopicRights:
         """Whether the client may fetch records of `topic`."""
         if topic in self._readable:
             return True
-        is_allowed = self._access.decide(self._identity, client_id, "Fetch", _READ, _TOPIC, topic)
+        is_allowed = self._access.decide(self._identity, client_id, "Fetch", READ, TOPIC, topic)
         if is_allowed and self._access.reserve_cache_entry(topic):
             self._readable.add(topic)
         return is_allowed
@@ -95,7 +101,7 @@ class TopicRights:
         name = self._access.topic_name(topic) if is_id else text_of(topic)
         if name is None:
             return True
-        is_allowed = self._access.decide(self._identity, client_id, "Produce", _WRITE, _TOPIC, name)
+        is_allowed = self._access.decide(self._identity, client_id, "Produce", WRITE, TOPIC, name)
         if is_allowed and self._access.reserve_cache_entry(name):
             known.add(topic)
         return is_allowed
@@ -238,7 +244,7 @@ class Access:
         return verdict
 
     def _is_worth_caching(self, resource: ResourceKind, name: str) -> bool:
-        if resource is _TOPIC:
+        if resource is TOPIC:
             return self._image is not None and name in self._image.topics.by_name
         return len(name) <= VERDICT_NAME_LENGTH_MAX
 

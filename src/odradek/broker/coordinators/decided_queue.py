@@ -14,7 +14,8 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import final
 
-from odradek.base.error_codes import NO_ERROR, ErrorCode
+from odradek.base.compiled_constants import NO_ERROR
+from odradek.base.error_codes import ErrorCode
 
 log = logging.getLogger("odradek.broker.coordinator")
 

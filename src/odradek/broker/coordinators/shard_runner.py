@@ -19,8 +19,9 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Final, Generic, TypeVar
 
-from odradek.base.clock import Clock
-from odradek.base.error_codes import NO_ERROR, ErrorCode
+from odradek.base.clock import Clock, monotonic_ms_of
+from odradek.base.compiled_constants import NO_ERROR
+from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import CorruptRecords, RequestRefused, StorageFailure
 from odradek.base.identifiers import NO_PRODUCER_ID
 from odradek.broker.coordinators.decided_queue import DecidedQueue, tell
@@ -352,11 +353,14 @@ class ShardRunner(Generic[AnyShard]):
         self.fail()
 
     def _encoded(self, outcome: Outcome, records: list[CoordinatorRecord], now_ms: int) -> bytes:
-        if outcome.producer is None and self._parts.compression is NOT_COMPRESSED:
+        if self._parts.compression is NOT_COMPRESSED:
             batch = PlainBatch(now_ms)
             for record in records:
                 batch.add(record.encoded_key(), record.encoded_value())
-            return batch.encoded(self._parts.base_sequence)
+            if outcome.producer is None:
+                return batch.encoded(self._parts.base_sequence)
+            partition = self.partition
+            return batch.transactional(outcome.producer, self._parts.base_sequence, partition.log.staged_end_offset, partition.leader_epoch)
         entries = [Record(0, now_ms, record.encoded_key(), record.encoded_value()) for record in records]
         if outcome.producer is None:
             return encode_batch(entries, compression=self._parts.compression, base_sequence=self._parts.base_sequence)
@@ -447,7 +451,7 @@ class ShardRunner(Generic[AnyShard]):
         return decided_ms + self._parts.commit_timeout_ms()
 
     def _now(self) -> Moment:
-        return Moment(self._parts.clock.now_ms(), self._parts.clock.monotonic_ms())
+        return Moment(self._parts.clock.now_ms(), monotonic_ms_of(self._parts.clock))
 
 
 class _Waiting:

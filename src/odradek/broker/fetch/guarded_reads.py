@@ -10,11 +10,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, final
 
 from odradek.base.error_codes import ErrorCode
-from odradek.broker.access.permissions import Access
+from odradek.broker.access.permissions import CLUSTER, CLUSTER_ACTION, Access
 from odradek.broker.fetch.gate import FetchGate
 from odradek.broker.fetch.plan import PartitionFetch, PartitionResult
 from odradek.broker.fetch.request import FetchFrame
-from odradek.security.acl import AclOperation, ResourceKind
 
 if TYPE_CHECKING:
     from odradek.broker.requests.context import RequestContext
@@ -34,7 +33,7 @@ class GuardedReads(FetchGate):
         self, known: list[PartitionFetch], unknown: list[PartitionResult], request: FetchFrame, context: RequestContext
     ) -> tuple[list[PartitionFetch], list[PartitionResult], bool]:
         if request.replica_id >= 0:
-            if not self._access.may(context, AclOperation.CLUSTER_ACTION, ResourceKind.CLUSTER):
+            if not self._access.may(context, CLUSTER_ACTION, CLUSTER):
                 return [], [_refused(fetch) for fetch in known] + [_refused(result.fetch) for result in unknown], False
             return known, unknown, False
         rights = self._access.of_topics(context.identity)

@@ -11,12 +11,13 @@ mypyc compiles this module.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Final, final
 
 from mypy_extensions import i64
 
-from odradek.base.error_codes import NO_ERROR, ErrorCode
+from odradek.base.compiled_constants import NO_ERROR
+from odradek.base.error_codes import ErrorCode
 from odradek.broker.fetch.plan import READ_COMMITTED, FetchParameters, PartitionFetch, PartitionKey, PartitionResult
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.requests.purgatory import Purgatory
@@ -183,7 +184,7 @@ class ImplicitFetch:
         # In the order of the request. None stands for a partition that has to be read.
         self._results = results
 
-    def fetches(self) -> Sequence[PartitionFetch]:
+    def fetches(self) -> list[PartitionFetch]:
         return self._active
 
     def deactivate(self, results: list[PartitionResult], parameters: FetchParameters) -> list[PartitionResult]:

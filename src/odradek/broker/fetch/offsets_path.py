@@ -13,7 +13,7 @@ from typing import final
 from librt.strings import BytesWriter, read_i64_be, write_i16_be, write_i32_be, write_i64_be
 from mypy_extensions import i32, i64
 
-from odradek.base.error_codes import NO_ERROR
+from odradek.base.compiled_constants import NO_ERROR
 from odradek.base.identifiers import CONSUMER_REPLICA_ID, EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, NO_LEADER_EPOCH, NO_TIMESTAMP
 from odradek.broker.access.frame_checks import FrameChecks
 from odradek.broker.access.permissions import Access

@@ -36,7 +36,9 @@ class ParkedFetch:
         self._finish = finish
         self._parameters = parameters
         self._awaited = awaited
-        self._size = sum([one.size for one in awaited.values()])
+        self._size = 0
+        for partition in awaited.values():
+            self._size += partition.size
         self._parking: Parking | None = None
         self._is_over = False
 

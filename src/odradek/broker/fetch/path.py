@@ -23,16 +23,15 @@ Version 16: the response includes the current leader's endpoint if the client co
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass
-from functools import partial
 from typing import TYPE_CHECKING, Final, final
 
 from mypy_extensions import i64
 
-from odradek.base.clock import Clock
-from odradek.base.error_codes import NO_ERROR, ErrorCode
-from odradek.base.identifiers import ZERO_UUID
+from odradek.base.clock import Clock, monotonic_ms_of
+from odradek.base.compiled_constants import NO_ERROR, ZERO_UUID
+from odradek.base.error_codes import ErrorCode
 from odradek.broker.cluster_view.client_endpoints import ClientEndpoints
 from odradek.broker.cluster_view.leader_hints import leader_hint
 from odradek.broker.fetch.cold_reads import ColdReads, Warming
@@ -320,14 +319,14 @@ class FetchPath(FramePath):
             return later.after_remote(remote_fetches, results)
         if is_enough:
             return later.after_warming(cold)
-        parked = self._park(later.finish, parameters, known, results)
+        parked = self._park(later.finish, parameters, results)
         if parked is None:
             return later.take_warming()
         if isinstance(session, Incremental) and session.partitions.has_idle:
-            session.partitions.on_activated = partial(later.include, parked)
+            session.partitions.on_activated = _including(later, parked)
         elif isinstance(session, ImplicitFetch):
             later.is_in_request_order = True
-            session.session.on_activated = partial(later.include, parked)
+            session.session.on_activated = _including(later, parked)
         return parked
 
     def _begin_implicit(self, request: FetchFrame, context: RequestContext, connection: FrameConnection) -> ImplicitFetch | None:
@@ -346,17 +345,16 @@ class FetchPath(FramePath):
             session.clear()
         return found
 
-    def _park(
-        self, finish: Callable[[], None], parameters: FetchParameters, fetches: list[PartitionFetch], results: list[PartitionResult]
-    ) -> ParkedFetch | None:
+    def _park(self, finish: Callable[[], None], parameters: FetchParameters, results: list[PartitionResult]) -> ParkedFetch | None:
         """Wait for more data. Returns None if the purgatory is full and the fetch completed immediately."""
         awaited: dict[Partition, AwaitedPartition] = {}
-        for fetch, result in zip(fetches, results, strict=True):
+        for result in results:
+            fetch = result.fetch
             partition = locate(fetch, self._parts.partitions)
             assert partition is not None
             awaited[partition] = AwaitedPartition(fetch, result.size)
         parked = ParkedFetch(finish, parameters, awaited)
-        parked.park(self._parts.purgatory, self._parts.clock.monotonic_ms() + parameters.wait_max_ms)
+        parked.park(self._parts.purgatory, monotonic_ms_of(self._parts.clock) + parameters.wait_max_ms)
         return None if parked.is_over else parked
 
     def _response(
@@ -376,15 +374,15 @@ class FetchPath(FramePath):
             session.deactivate_unchanged(parameters, self._parts.purgatory)
         is_follower = parameters.replica_id >= 0
         version = context.api_version
-        endpoints: dict[int, NodeEndpoint] = {}
+        endpoints: list[NodeEndpoint] = []
         on_error = context.on_error
-        if on_error is not None and error != NO_ERROR:
+        if on_error is not None and error is not NO_ERROR:
             on_error(context.api_key, int(error), None)
         for result in selected:
-            if result.error == NO_ERROR:
+            if result.error == 0:
                 if result.partition is not None:
                     result.partition.note_fetch(result.size, is_follower=is_follower)
-                    if is_follower and result.size > 0 and throttle is not None:
+                    if is_follower and result.size > 0 and throttle is not None and throttle.is_active:
                         throttle.on_copied(result.partition, result.size, int(parameters.replica_id))
                 continue
             if result.error == ErrorCode.KAFKA_STORAGE_ERROR and version < STORAGE_ERROR_VERSION_MIN:
@@ -393,9 +391,9 @@ class FetchPath(FramePath):
                 on_error(context.api_key, int(result.error), None if result.partition is None else result.partition.topic)
             if version >= FETCH_NODE_ENDPOINTS_SINCE and result.error in (ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH):
                 self._name_leader(context, result, endpoints)
-        return ResponseWriter(version).write(context.correlation_id, error, session_id, selected, list(endpoints.values()))
+        return ResponseWriter(version).write(context.correlation_id, error, session_id, selected, endpoints)
 
-    def _name_leader(self, context: RequestContext, result: PartitionResult, endpoints: dict[int, NodeEndpoint]) -> None:
+    def _name_leader(self, context: RequestContext, result: PartitionResult, endpoints: list[NodeEndpoint]) -> None:
         """Add the current leader to the result, which saves the client a Metadata request (KIP-951)."""
         image = self._parts.metadata.image
         fetch = result.fetch
@@ -406,8 +404,13 @@ class FetchPath(FramePath):
         hint = leader_hint(image.cluster, self._parts.endpoints, context, registration)
         result.current_leader_id = hint.leader_id
         result.current_leader_epoch = hint.leader_epoch
-        if hint.endpoint is not None:
-            endpoints[hint.leader_id] = NodeEndpoint(hint.leader_id, hint.endpoint.host, hint.endpoint.port, hint.endpoint.rack)
+        if hint.endpoint is not None and all(known.node_id != hint.leader_id for known in endpoints):
+            endpoints.append(NodeEndpoint(hint.leader_id, hint.endpoint.host, hint.endpoint.port, hint.endpoint.rack))
+
+
+def _including(later: _LaterResponse, parked: ParkedFetch) -> Callable[[Partition, PartitionFetch], None]:
+    """A closure inside `FetchPath.fetch` would share its variables with the encoder of `later`, which would be a reference cycle."""
+    return lambda partition, fetch: later.include(parked, partition, fetch)
 
 
 def _has_idle(session: FetchContext | ImplicitFetch) -> bool:
@@ -447,7 +450,7 @@ def _read_conditions(request: FetchFrame, context: RequestContext, image: Metada
     )
 
 
-def _is_enough(results: Sequence[PartitionResult], bytes_min: int) -> bool:
+def _is_enough(results: list[PartitionResult], bytes_min: int) -> bool:
     """Whether to respond now: there is enough data, or a partition has an error, a diverging epoch or pages to load."""
     size = 0
     for result in results:

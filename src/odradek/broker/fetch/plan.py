@@ -11,10 +11,10 @@ An error affects only its own partition.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import Final, final
 
-from odradek.base.error_codes import NO_ERROR, ErrorCode
+from odradek.base.compiled_constants import NO_ERROR
+from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import CorruptRecords, StorageFailure
 from odradek.base.identifiers import Uuid
 from odradek.broker.replicas.partition import Partition
@@ -41,8 +41,11 @@ class PartitionFetch:
         "bytes_max",
         "current_leader_epoch",
         "index",
+        "is_active",
         "key",
         "last_fetched_epoch",
+        "located",
+        "located_at",
         "log_start_offset",
         "name_seen",
         "offset",
@@ -81,6 +84,11 @@ class PartitionFetch:
         self.sent_log_start_offset = UNKNOWN_OFFSET
         # The partitions of a session are read in the order of this number.
         self.position = 0
+        # Whether a session reads this partition with each request.
+        self.is_active = False
+        # The last result of `locate`, and the registry's `configurations_count` at that time.
+        self.located: Partition | None = None
+        self.located_at = -1
 
     def take_over(self, newer: PartitionFetch) -> None:
         """Replace the fetch parameters with those of a newer request, and keep the offsets last sent."""
@@ -206,7 +214,7 @@ class FetchParameters:
 
 
 def find(
-    fetches: Sequence[PartitionFetch], partitions: PartitionRegistry, image: MetadataImage
+    fetches: list[PartitionFetch], partitions: PartitionRegistry, image: MetadataImage
 ) -> tuple[list[PartitionFetch], list[PartitionResult]]:
     """Return the fetches of existing partitions, and error results for the others.
 
@@ -238,13 +246,14 @@ def find(
 
 def locate(fetch: PartitionFetch, partitions: PartitionRegistry) -> Partition | None:
     """Return the local replica, if there is one."""
-    if fetch.topic:
-        return partitions.get(fetch.topic, fetch.index)
-    return partitions.by_id(fetch.topic_id, fetch.index)
+    if fetch.located_at != partitions.configurations_count:
+        fetch.located_at = partitions.configurations_count
+        fetch.located = partitions.get(fetch.topic, fetch.index) if fetch.topic else partitions.by_id(fetch.topic_id, fetch.index)
+    return fetch.located
 
 
 def read_all(
-    fetches: Sequence[PartitionFetch], parameters: FetchParameters, partitions: PartitionRegistry, image: MetadataImage
+    fetches: list[PartitionFetch], parameters: FetchParameters, partitions: PartitionRegistry, image: MetadataImage
 ) -> list[PartitionResult]:
     """Read the partitions in order, within the request's size limits."""
     bytes_left = parameters.bytes_max
@@ -269,7 +278,7 @@ def read_all(
     return results
 
 
-def has_remote(results: Sequence[PartitionResult]) -> bool:
+def has_remote(results: list[PartitionResult]) -> bool:
     """Whether records of any partition have to come from the remote store."""
     for result in results:  # noqa: SIM110  # a generator would be an object for every fetch
         if result.remote is not None:
@@ -282,10 +291,10 @@ def read_one(
 ) -> PartitionResult:
     """Read one partition. The result is an error, empty, or a range of the log."""
     error = partition.refusal(fetch.current_leader_epoch, is_leader_required=parameters.is_leader_required)
-    if error == NO_ERROR and parameters.replica_id >= 0:
+    if error is NO_ERROR and parameters.replica_id >= 0:
         error = _follower_refusal(partition, fetch, parameters.replica_id)
     result = PartitionResult(fetch, partition, error)
-    if error != NO_ERROR:
+    if error is not NO_ERROR:
         return result
     log = partition.log
     offset = fetch.offset
@@ -324,7 +333,7 @@ def read_one(
             result.remote = RemoteRange(offset, bytes_max, upper_bound, at_least_one)
         return result
     never_waits = parameters.never_waits
-    aborted: list[AbortedTransaction] = []
+    aborted: list[AbortedTransaction] | None = None
     try:
         found = log.read(offset, bytes_max, upper_bound=upper_bound, at_least_one=at_least_one, never_waits=never_waits)
         # Records past the recovery point are nearly always cached. For older ones, the search touched only some of the pages.
@@ -355,8 +364,7 @@ def read_one(
 
 
 def _follower_refusal(partition: Partition, fetch: PartitionFetch, replica_id: int) -> ErrorCode:
-    registration = partition.registration
-    if registration is not None and replica_id in registration.replicas:
+    if partition.has_replica(replica_id):
         return NO_ERROR
     # The leader epoch matches but the replica is not assigned: it learned of a reassignment before this broker did.
     return ErrorCode.UNKNOWN_LEADER_EPOCH if fetch.current_leader_epoch >= 0 else ErrorCode.NOT_LEADER_OR_FOLLOWER

@@ -11,7 +11,7 @@ from collections.abc import Callable, Hashable, Sequence
 from typing import Final, final
 
 from odradek.base.clock import Clock
-from odradek.base.error_codes import NO_ERROR
+from odradek.base.compiled_constants import NO_ERROR
 from odradek.broker.fetch.plan import READ_COMMITTED, FetchParameters, PartitionFetch, PartitionResult, read_one
 from odradek.broker.fetch.remote_reads import RemoteRead, RemoteReads
 from odradek.broker.replicas.partition import Partition

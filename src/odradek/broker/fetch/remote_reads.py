@@ -18,7 +18,8 @@ from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple, final
 
 from odradek.base.clock import Clock
-from odradek.base.error_codes import NO_ERROR, ErrorCode
+from odradek.base.compiled_constants import NO_ERROR
+from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import OdradekError, StorageFailure
 from odradek.base.identifiers import Uuid
 from odradek.broker.fetch.plan import RemoteRange

@@ -11,8 +11,9 @@ from typing import Final, final
 from librt.strings import read_i64_be
 from mypy_extensions import i64
 
+from odradek.base.compiled_constants import ZERO_UUID
 from odradek.base.errors import ProtocolViolation
-from odradek.base.identifiers import ZERO_UUID, Uuid
+from odradek.base.identifiers import Uuid
 from odradek.broker.fetch.plan import PartitionFetch, PartitionKey
 from odradek.protocol.field_versions import (
     FETCH_CURRENT_LEADER_EPOCH_SINCE,

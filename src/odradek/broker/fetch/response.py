@@ -6,7 +6,6 @@ A test compares the two encoders byte for byte, for every version.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import NamedTuple, final
 
 from librt.strings import BytesWriter, write_i16_be, write_i32_be, write_i64_be
@@ -22,7 +21,7 @@ from odradek.protocol.field_versions import (
     FETCH_SESSION_ID_SINCE,
     FETCH_TOPIC_ID_SINCE,
 )
-from odradek.wire.frame_writing import write_length, write_unsigned_varint
+from odradek.wire.frame_writing import finished_frame, write_length, write_unsigned_varint
 
 
 class NodeEndpoint(NamedTuple):
@@ -49,7 +48,7 @@ class ResponseWriter:
         self._size: i64 = 0
 
     def write(
-        self, correlation_id: i64, error: i64, session_id: i64, results: Sequence[PartitionResult], endpoints: Sequence[NodeEndpoint]
+        self, correlation_id: i64, error: i64, session_id: i64, results: list[PartitionResult], endpoints: list[NodeEndpoint]
     ) -> list[bytes | FileRange]:
         """Return the whole response, including the size prefix. Call only once."""
         out = self._out
@@ -63,16 +62,18 @@ class ResponseWriter:
         if self._version >= FETCH_SESSION_ID_SINCE:
             write_i16_be(out, i16(error))
             write_i32_be(out, i32(session_id))
-        topics = _by_topic(results)
-        write_length(out, len(topics), self._is_flexible)
-        for topic in topics:
-            self._write_topic(topic)
+        write_length(out, _count_topics(results), self._is_flexible)
+        start: i64 = 0
+        while start < len(results):
+            end = _topic_end(results, start)
+            self._write_topic(results, start, end)
+            start = end
         if self._is_flexible:
             self._write_endpoints(endpoints)
         return self._finish()
 
-    def _write_topic(self, results: list[PartitionResult]) -> None:
-        fetch = results[0].fetch
+    def _write_topic(self, results: list[PartitionResult], start: i64, end: i64) -> None:
+        fetch = results[start].fetch
         if self._version >= FETCH_TOPIC_ID_SINCE:
             self._out.write(fetch.topic_id)
         else:
@@ -82,9 +83,9 @@ class ResponseWriter:
             else:
                 write_i16_be(self._out, i16(len(name)))
             self._out.write(name)
-        write_length(self._out, len(results), self._is_flexible)
-        for result in results:
-            self._write_partition(result)
+        write_length(self._out, end - start, self._is_flexible)
+        for position in range(start, end):
+            self._write_partition(results[position])
         if self._is_flexible:
             self._out.append(0)
 
@@ -147,7 +148,7 @@ class ResponseWriter:
             write_i32_be(out, i32(result.current_leader_epoch))
             out.append(0)
 
-    def _write_endpoints(self, endpoints: Sequence[NodeEndpoint]) -> None:
+    def _write_endpoints(self, endpoints: list[NodeEndpoint]) -> None:
         out = self._out
         if not endpoints or self._version < FETCH_NODE_ENDPOINTS_SINCE:
             out.append(0)
@@ -176,6 +177,8 @@ class ResponseWriter:
         self._out = BytesWriter()
 
     def _finish(self) -> list[bytes | FileRange]:
+        if not self._pieces:
+            return [finished_frame(self._out)]
         if len(self._out) > 0:
             self._close_piece()
         pieces = self._pieces
@@ -187,14 +190,22 @@ class ResponseWriter:
         return pieces
 
 
-def _by_topic(results: Sequence[PartitionResult]) -> list[list[PartitionResult]]:
-    """Group adjacent results by topic. The partition order is preserved, so a topic can appear more than once."""
-    topics: list[list[PartitionResult]] = []
-    topic_key: str | bytes | None = None
-    for result in results:
-        key = result.fetch.key[0]
-        if key != topic_key or not topics:
-            topics.append([])
-            topic_key = key
-        topics[-1].append(result)
-    return topics
+def _topic_end(results: list[PartitionResult], start: i64) -> i64:
+    """Return the end of the adjacent results of one topic. The partition order is preserved, so a topic can appear more than once."""
+    first = results[start].fetch
+    end = start + 1
+    while end < len(results):
+        fetch = results[end].fetch
+        if fetch.topic != first.topic or (not fetch.topic and fetch.topic_id != first.topic_id):
+            break
+        end += 1
+    return end
+
+
+def _count_topics(results: list[PartitionResult]) -> i64:
+    count: i64 = 0
+    start: i64 = 0
+    while start < len(results):
+        start = _topic_end(results, start)
+        count += 1
+    return count

@@ -15,10 +15,10 @@ mypyc compiles this module.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import final
 
-from odradek.base.error_codes import NO_ERROR
+from odradek.base.compiled_constants import NO_ERROR
 from odradek.broker.fetch.plan import READ_COMMITTED, FetchParameters, PartitionFetch, PartitionKey, PartitionResult
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.requests.purgatory import Purgatory
@@ -41,25 +41,27 @@ class _IdlePartition:
         self.purgatory = purgatory
 
     def on_change(self) -> None:
-        self.owner.activate(self.fetch.key, is_watched=False)
+        self.owner.activate(self.fetch, is_watched=False)
 
 
 @final
 class SessionPartitions:
     """What one session fetches. `last_fetch_ms` is the arrival time of its latest request."""
 
-    __slots__ = ("_active", "_idle", "_next_position", "last_fetch_ms", "on_activated")
+    __slots__ = ("_active", "_by_key", "_idle", "_next_position", "last_fetch_ms", "on_activated")
 
     def __init__(self, now_ms: int) -> None:
-        self._active: dict[PartitionKey, PartitionFetch] = {}
-        self._idle: dict[PartitionKey, _IdlePartition] = {}
+        # Each partition is also in one of the other two, whose keys are hashed by identity.
+        self._by_key: dict[PartitionKey, PartitionFetch] = {}
+        self._active: dict[PartitionFetch, None] = {}
+        self._idle: dict[PartitionFetch, _IdlePartition] = {}
         self._next_position = 0
         self.last_fetch_ms = now_ms
         # Set while a request of the session is parked, which then has to wait for the activated partition too.
         self.on_activated: Callable[[Partition, PartitionFetch], None] | None = None
 
     def __len__(self) -> int:
-        return len(self._active) + len(self._idle)
+        return len(self._by_key)
 
     @property
     def has_idle(self) -> bool:
@@ -67,43 +69,44 @@ class SessionPartitions:
 
     def active(self) -> list[PartitionFetch]:
         """The partitions that a request has to read, in reading order."""
-        fetches = list(self._active.values())
-        if len(fetches) > 1:
+        fetches = list(self._active)
+        if not _is_in_order(fetches):
             fetches.sort(key=position_of)
         return fetches
 
-    def find_active(self, key: PartitionKey) -> PartitionFetch | None:
-        return self._active.get(key)
-
-    def update(self, fetches: Iterable[PartitionFetch], forgotten: Iterable[PartitionKey]) -> None:
+    def update(self, fetches: list[PartitionFetch], forgotten: list[PartitionKey]) -> None:
         """Apply a request. New partitions go to the end of the reading order, and known ones keep their position."""
         for fetch in fetches:
-            known = self._active.get(fetch.key)
+            known = self._by_key.get(fetch.key)
             if known is None:
-                self.activate(fetch.key)
-                known = self._active.get(fetch.key)
-            if known is None:
-                self._active[fetch.key] = fetch
+                self._by_key[fetch.key] = fetch
+                self._active[fetch] = None
+                fetch.is_active = True
                 self.move_to_end(fetch)
             else:
+                self.activate(known)
                 known.take_over(fetch)
         for key in forgotten:
-            self.activate(key)
-            self._active.pop(key, None)
+            known = self._by_key.pop(key, None)
+            if known is not None:
+                self.activate(known)
+                del self._active[known]
+                known.is_active = False
 
     def move_to_end(self, fetch: PartitionFetch) -> None:
         """Read this partition after all others from now on."""
         fetch.position = self._next_position
         self._next_position += 1
 
-    def activate(self, key: PartitionKey, *, is_watched: bool = True) -> None:
+    def activate(self, fetch: PartitionFetch, *, is_watched: bool = True) -> None:
         """Make the partition active if it is idle."""
-        idle = self._idle.pop(key, None)
+        idle = None if fetch.is_active else self._idle.pop(fetch, None)
         if idle is None:
             return
         if is_watched:
             idle.purgatory.unwatch(idle.partition, idle)
-        self._active[key] = idle.fetch
+        self._active[fetch] = None
+        fetch.is_active = True
         follower = idle.follower
         # The leader resets the progress of a follower that left the ISR, and these fetches must not restore it.
         if follower is not None and follower.end_offset == idle.fetch.offset and follower.caught_up_at_ms < self.last_fetch_ms:
@@ -114,8 +117,8 @@ class SessionPartitions:
 
     def activate_all(self) -> None:
         """Make every partition active. The purgatory holds no reference to the session afterwards."""
-        for key in list(self._idle):
-            self.activate(key)
+        for fetch in list(self._idle):
+            self.activate(fetch)
 
     def deactivate(self, result: PartitionResult, parameters: FetchParameters, purgatory: Purgatory) -> bool:
         """Make a partition idle if reads would tell the client nothing new until the partition changes. Returns whether it did."""
@@ -129,8 +132,9 @@ class SessionPartitions:
             follower = None if followers is None else followers.in_sync_at(parameters.replica_id, fetch.offset)
             if follower is None:
                 return False
-        del self._active[fetch.key]
-        idle = self._idle[fetch.key] = _IdlePartition(self, fetch, partition, follower, purgatory)
+        del self._active[fetch]
+        fetch.is_active = False
+        idle = self._idle[fetch] = _IdlePartition(self, fetch, partition, follower, purgatory)
         purgatory.watch(partition, idle)
         return True
 
@@ -139,13 +143,22 @@ def position_of(fetch: PartitionFetch) -> int:
     return fetch.position
 
 
+def _is_in_order(fetches: list[PartitionFetch]) -> bool:
+    position = -1
+    for fetch in fetches:
+        if fetch.position < position:
+            return False
+        position = fetch.position
+    return True
+
+
 def _is_caught_up(partition: Partition, fetch: PartitionFetch, parameters: FetchParameters) -> bool:
     """Whether the client has everything. This checks the partition itself, which may have changed since it was read."""
     log = partition.log
     high_watermark = log.high_watermark
     if fetch.sent_high_watermark != high_watermark or fetch.sent_log_start_offset != log.log_start_offset:
         return False
-    if partition.refusal(fetch.current_leader_epoch, is_leader_required=parameters.is_leader_required) != NO_ERROR:
+    if partition.refusal(fetch.current_leader_epoch, is_leader_required=parameters.is_leader_required) is not NO_ERROR:
         return False
     if parameters.replica_id >= 0:
         return fetch.offset == high_watermark and fetch.offset == log.log_end_offset

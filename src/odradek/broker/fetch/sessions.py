@@ -22,11 +22,12 @@ from __future__ import annotations
 
 import random
 from collections import OrderedDict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable
 from typing import Final, final
 
-from odradek.base.clock import Clock
-from odradek.base.error_codes import NO_ERROR, ErrorCode
+from odradek.base.clock import Clock, monotonic_ms_of
+from odradek.base.compiled_constants import NO_ERROR
+from odradek.base.error_codes import ErrorCode
 from odradek.broker.fetch.plan import UNKNOWN_OFFSET, FetchParameters, PartitionFetch, PartitionKey, PartitionResult
 from odradek.broker.fetch.session_partitions import SessionPartitions
 from odradek.broker.requests.purgatory import Purgatory
@@ -63,6 +64,7 @@ class FetchSession:
         self.partitions.on_activated = None
 
 
+@final
 class Refused:
     """A session error; the client must open a new session."""
 
@@ -71,29 +73,31 @@ class Refused:
     def __init__(self, error: ErrorCode) -> None:
         self.error = error
 
-    def fetches(self) -> Sequence[PartitionFetch]:
-        return ()
+    def fetches(self) -> list[PartitionFetch]:
+        return []
 
     def select(self, results: list[PartitionResult]) -> tuple[ErrorCode, int, list[PartitionResult]]:
         return self.error, NO_SESSION, []
 
 
+@final
 class Sessionless:
     """A fetch without a session."""
 
     __slots__ = ("_fetches",)
 
-    def __init__(self, fetches: Sequence[PartitionFetch]) -> None:
+    def __init__(self, fetches: list[PartitionFetch]) -> None:
         """For a duplicate partition, the last entry's values are used at the first entry's position."""
         self._fetches = fetches if len(fetches) < 2 else list({fetch.key: fetch for fetch in fetches}.values())
 
-    def fetches(self) -> Sequence[PartitionFetch]:
+    def fetches(self) -> list[PartitionFetch]:
         return self._fetches
 
     def select(self, results: list[PartitionResult]) -> tuple[ErrorCode, int, list[PartitionResult]]:
         return NO_ERROR, NO_SESSION, results
 
 
+@final
 class Full:
     """A full fetch that asks for a new session."""
 
@@ -107,7 +111,7 @@ class Full:
         self._is_privileged = is_privileged
         self._uses_topic_ids = uses_topic_ids
 
-    def fetches(self) -> Sequence[PartitionFetch]:
+    def fetches(self) -> list[PartitionFetch]:
         return list(self._fetches.values())
 
     def select(self, results: list[PartitionResult]) -> tuple[ErrorCode, int, list[PartitionResult]]:
@@ -121,10 +125,11 @@ class Full:
             fetch = result.fetch
             fetch.sent_high_watermark = result.high_watermark
             fetch.sent_log_start_offset = result.log_start_offset
-        session.partitions.update([result.fetch for result in results], ())
+        session.partitions.update([result.fetch for result in results], [])
         return NO_ERROR, session.session_id, results
 
 
+@final
 class Incremental:
     """A later request of a session."""
 
@@ -140,7 +145,7 @@ class Incremental:
     def partitions(self) -> SessionPartitions:
         return self._session.partitions
 
-    def fetches(self) -> Sequence[PartitionFetch]:
+    def fetches(self) -> list[PartitionFetch]:
         return self._session.partitions.active()
 
     def select(self, results: list[PartitionResult]) -> tuple[ErrorCode, int, list[PartitionResult]]:
@@ -152,8 +157,8 @@ class Incremental:
         partitions.on_activated = None
         selected = []
         for result in results:
-            fetch = partitions.find_active(result.fetch.key)
-            if fetch is None:
+            fetch = result.fetch
+            if not fetch.is_active:
                 continue
             if not fetch.is_news(result):
                 self._unchanged.append(result)
@@ -177,6 +182,7 @@ class Incremental:
 FetchContext = Refused | Sessionless | Full | Incremental
 
 
+@final
 class FetchSessionCache:
     """The sessions of one node."""
 
@@ -197,8 +203,8 @@ class FetchSessionCache:
         self,
         session_id: int,
         session_epoch: int,
-        fetches: Sequence[PartitionFetch],
-        forgotten: Iterable[PartitionKey],
+        fetches: list[PartitionFetch],
+        forgotten: list[PartitionKey],
         *,
         is_follower: bool,
         uses_topic_ids: bool,
@@ -234,7 +240,7 @@ class FetchSessionCache:
             return Sessionless(fetches)
         session.epoch = next_epoch(session.epoch)
         # Set last: this request does not confirm the offsets that it has replaced or forgotten.
-        partitions.last_fetch_ms = self._clock.monotonic_ms()
+        partitions.last_fetch_ms = monotonic_ms_of(self._clock)
         self._sessions.move_to_end(session_id)
         return Incremental(self, session)
 
@@ -299,7 +305,7 @@ def _has_too_many_unreadable(results: list[PartitionResult], is_follower: bool) 
     count = 0
     for result in results:
         error = result.error
-        if error == NO_ERROR:
+        if error == 0:
             continue
         if len(result.fetch.topic) > NAME_LENGTH_MAX:
             return True

@@ -13,7 +13,7 @@ from typing import final
 from mypy_extensions import i64
 
 from odradek.broker.access.frame_checks import FrameChecks
-from odradek.broker.access.permissions import Access
+from odradek.broker.access.permissions import GROUP, READ, TOPIC, Access
 from odradek.broker.groups.commit_response import encode_commit_response
 from odradek.broker.groups.coordinator import GroupCoordinator
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
@@ -25,7 +25,6 @@ from odradek.metadata.topics import TopicsImage
 from odradek.net.frame_connection import FrameConnection
 from odradek.protocol import api_keys
 from odradek.protocol.field_versions import OFFSET_COMMIT_TOPIC_ID_SINCE
-from odradek.security.acl import AclOperation, ResourceKind
 
 
 @final
@@ -49,10 +48,10 @@ class CommitPath(FramePath):
         if request is None or not complete_topics(request, self._metadata.image.topics):
             return False
         checks = FrameChecks(self._access, connection)
-        if not checks.allows(AclOperation.READ, ResourceKind.GROUP, request.group_id):
+        if not checks.allows(READ, GROUP, request.group_id):
             return False
         for topic in request.topics:
-            if not checks.allows(AclOperation.READ, ResourceKind.TOPIC, topic.name):
+            if not checks.allows(READ, TOPIC, topic.name):
                 return False
         response = DeferredResponse(connection, api_keys.OFFSET_COMMIT, lambda response: _encode(connection, request, response))
         is_taken = self._groups.decide(
@@ -72,8 +71,9 @@ def complete_topics(request: CommitRequest, topics: TopicsImage) -> bool:
             return False
         topic.name = found.name
         topic.topic_id = found.id
+        existing = found.partitions
         for partition in topic.partitions:
-            if partition.partition_index not in found.partitions:
+            if partition.partition_index not in existing:
                 return False
     return True
 

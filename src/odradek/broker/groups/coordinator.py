@@ -91,7 +91,7 @@ class GroupCoordinator(LazyCoordinator["GroupShard"]):
             purgatory=parts.purgatory,
             appends=parts.appends,
             record_types=RECORD_TYPES,
-            commit_timeout_ms=lambda: configuration[setting.OFFSETS_COMMIT_TIMEOUT_MS],
+            commit_timeout_ms=configuration.derived(lambda: configuration[setting.OFFSETS_COMMIT_TIMEOUT_MS]),
             load_bytes_max=parts.settings[setting.OFFSETS_LOAD_BUFFER_SIZE],
             compression=Codec(parts.settings[setting.OFFSETS_TOPIC_COMPRESSION_CODEC]),
             base_sequence=BASE_SEQUENCE,

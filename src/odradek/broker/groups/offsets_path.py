@@ -13,8 +13,8 @@ from typing import Final, final
 from librt.strings import BytesWriter, write_i16_be, write_i32_be, write_i64_be
 from mypy_extensions import i16, i32, i64
 
+from odradek.base.compiled_constants import ZERO_UUID
 from odradek.base.error_codes import ErrorCode
-from odradek.base.identifiers import ZERO_UUID
 from odradek.broker.access.frame_checks import FrameChecks
 from odradek.broker.access.permissions import Access
 from odradek.broker.groups.coordinator import GroupCoordinator

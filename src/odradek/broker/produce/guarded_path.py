@@ -12,13 +12,12 @@ from typing import final
 from mypy_extensions import i64
 
 from odradek.base.error_numbers import TOPIC_AUTHORIZATION_FAILED, TRANSACTIONAL_ID_AUTHORIZATION_FAILED
-from odradek.broker.access.permissions import Access
+from odradek.broker.access.permissions import TRANSACTIONAL_ID, WRITE, Access
 from odradek.broker.produce.path import ProducePath
 from odradek.broker.produce.request import SOME_PARTS, ProduceFrame, has_transactional_batch, read_frame
 from odradek.broker.requests.frame_path import FramePath
 from odradek.net.frame_connection import FrameConnection
 from odradek.protocol.field_versions import PRODUCE_TOPIC_ID_SINCE
-from odradek.security.acl import AclOperation, ResourceKind
 
 
 @final
@@ -65,9 +64,7 @@ class GuardedProducePath(FramePath):
         name = frame.transactional_id
         if name is None or not has_transactional_batch(frame, data):
             return True
-        is_allowed = self._access.decide(
-            connection.identity, frame.client_id(data), "Produce", AclOperation.WRITE, ResourceKind.TRANSACTIONAL_ID, name
-        )
+        is_allowed = self._access.decide(connection.identity, frame.client_id(data), "Produce", WRITE, TRANSACTIONAL_ID, name)
         if not is_allowed:
             frame.refusal_code = SOME_PARTS
         return is_allowed

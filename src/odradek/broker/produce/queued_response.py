@@ -17,7 +17,8 @@ from __future__ import annotations
 from collections.abc import Hashable
 from typing import Final, final
 
-from odradek.base.error_codes import NO_ERROR, ErrorCode
+from odradek.base.compiled_constants import NO_ERROR
+from odradek.base.error_codes import ErrorCode
 from odradek.broker.produce.request import ProducedPart, ProduceFrame
 from odradek.broker.produce.response import report_error
 from odradek.broker.replicas.partition import Partition
@@ -177,7 +178,9 @@ class QueuedResponse:
             self._held = connection.hold()
             return
         self._held = HeldResponse(connection.request_flush)
-        position = next(number for number, piece in enumerate(connection.outgoing) if piece is self.response)
+        position = len(connection.outgoing) - 1
+        while connection.outgoing[position] is not self.response:
+            position -= 1
         connection.outgoing[position] = self._held
         connection.outgoing_size -= len(self.response)
 

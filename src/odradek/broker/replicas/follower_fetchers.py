@@ -1,8 +1,7 @@
 """Replicates the partitions that this node follows, with one fetcher per leader (`ReplicaFetcherThread`).
 
-A fetcher keeps one connection to its leader and has one request in flight. `leader_session` builds the requests and `replica_copier`
-applies the responses, both in the event loop turn in which a response arrives. This module does the slower work: connecting, backing off,
-and resetting logs that are out of the leader's range.
+A fetcher keeps one connection to its leader and has one request in flight. `fetch_cycle` applies each response and sends the next request.
+This module does the slower work: connecting, backing off, and resetting logs that are out of the leader's range.
 """
 
 from __future__ import annotations
@@ -15,18 +14,17 @@ from typing import TYPE_CHECKING, Final, final
 
 from odradek.base.backoff import Backoff
 from odradek.base.clock import Clock
-from odradek.base.errors import ProtocolViolation
 from odradek.base.identifiers import LOST_DIRECTORY
 from odradek.base.quick_dataclass import dataclass
 from odradek.broker.background import Background
 from odradek.broker.quorum.broker_peers import BrokerPeers
 from odradek.broker.quorum.wait_log import address_text
+from odradek.broker.replicas.fetch_cycle import FetchCycle
 from odradek.broker.replicas.large_writes import LargeWrites
 from odradek.broker.replicas.leader_session import FIRST_DELAY_MS, FetchLimits, LeaderSession
 from odradek.broker.replicas.out_of_range import reset_to_leader
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.replicas.registry import PartitionRegistry
-from odradek.broker.replicas.replica_copier import ReplicaCopier
 from odradek.broker.replicas.replication_throttle import ReplicationThrottle
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import MetadataImage
@@ -35,7 +33,6 @@ from odradek.net.dialler import Dialler
 from odradek.net.frame_connection import FrameConnection
 from odradek.net.peer_client import Address
 from odradek.net.socket_transport import SocketTransport
-from odradek.storage.files.disk_health import SLOW_WRITE_S
 
 if TYPE_CHECKING:
     from odradek.broker.replicas.tiered_start import TieredStart
@@ -175,16 +172,10 @@ class _Fetcher:
         self._parts = parts
         self._tasks = tasks
         self.session = LeaderSession(leader, parts.partitions, parts.limits, f"node-{parts.node_id}", parts.sync_log_start)
-        self._copier = ReplicaCopier(self.session, parts.partitions, parts.throttle, parts.large_writes, self._on_written)
-        self._connection: FrameConnection | None = None
         # Wakes `run`.
         self._wake = asyncio.Event()
-        # When the in-flight request was sent, or None if there is none.
-        self._asked_ms: int | None = None
-        self._write_timer: asyncio.TimerHandle | None = None
+        self._cycle = FetchCycle(self.session, parts, self._wake.set, self._note_reached, self._begin_behind_remote)
         self._is_connected = False
-        # Whether the in-flight request lacks a followed partition.
-        self._is_outdated = False
         self._reconnect_from_ms = 0
         self._was_reached = True
         self._unreached_ms: int | None = None
@@ -206,7 +197,7 @@ class _Fetcher:
         if not has_moved and not has_restarted:
             return
         self._pause_ms = 0
-        self._is_outdated = True
+        self._cycle.is_outdated = True
         self._reconnect_from_ms = 0
         self._wake.set()
         if self._connecting is not None and not self._connecting.expired():
@@ -215,7 +206,7 @@ class _Fetcher:
     def follow(self, topic_id: bytes, index: int) -> None:
         """Start following a partition, or follow it in a new leader epoch."""
         self.session.follow(topic_id, index)
-        self._is_outdated = True
+        self._cycle.is_outdated = True
         self._wake.set()
 
     def leave(self, topic_id: bytes, index: int) -> None:
@@ -235,7 +226,7 @@ class _Fetcher:
                 await self._copy(transport.connection)
             finally:
                 transport.abort("")
-            if not self._is_outdated and self.session.is_needed:
+            if not self._cycle.is_outdated and self.session.is_needed:
                 self._note_unreached("it has closed the connection or does not respond")
                 await self._pause()
 
@@ -244,89 +235,36 @@ class _Fetcher:
         self._is_connected = True
         try:
             async with asyncio.timeout(self._parts.connect_timeout_ms / 1000) as self._connecting:
-                return await self._parts.dialler.dial(address.host, address.port, self._on_response, self._on_closed)
+                return await self._parts.dialler.dial(address.host, address.port, self._cycle.on_response, self._on_closed)
         finally:
             self._connecting = None
 
     async def _copy(self, connection: FrameConnection) -> None:
         """Fetch over `connection` until it closes, a request times out, or the in-flight request lacks a partition."""
-        self._is_outdated = False
+        self._cycle.is_outdated = False
         self._reconnect_from_ms = self._parts.clock.monotonic_ms() + self.session.followed_count // 100 * RECONNECT_MS_PER_100
         self.session.restart()
-        self._ask(connection)
+        self._cycle.send_next(connection)
         while self._is_connected and self.session.is_needed:
             if await self._wait():
                 return
-            out_of_range, self._copier.out_of_range = self._copier.out_of_range, []
+            out_of_range, self._cycle.copier.out_of_range = self._cycle.copier.out_of_range, []
             for followed in out_of_range:
                 await self._reset_log(followed.topic_id, followed.index)
-            if self._asked_ms is None:
-                self._is_outdated = False
-                self._ask(connection)
-            elif self._is_outdated and not self._copier.is_writing and self._parts.clock.monotonic_ms() >= self._reconnect_from_ms:
+            if self._cycle.sent_ms is None:
+                self._cycle.is_outdated = False
+                self._cycle.send_next(connection)
+            elif (
+                self._cycle.is_outdated
+                and not self._cycle.copier.is_writing
+                and self._parts.clock.monotonic_ms() >= self._reconnect_from_ms
+            ):
                 # Reconnect: the leader may park that request for `replica.fetch.wait.max.ms`, and reads no further request meanwhile.
                 return
 
-    def _ask(self, connection: FrameConnection) -> bool:
-        """Send the next request. Returns False if there is nothing to fetch before the session's `due_ms`.
-
-        If the last response is still being written, `_on_written` sends the request afterwards.
-        """
-        parts = self._parts
-        now_ms = parts.clock.monotonic_ms()
-        self._connection = connection
-        if self._copier.is_writing:
-            self._asked_ms = now_ms
-            if self._write_timer is None:
-                self._write_timer = asyncio.get_running_loop().call_later(SLOW_WRITE_S, self._on_slow_write)
-            return True
-        request = self.session.next_request(parts.node_id, parts.broker_epoch(), now_ms)
-        if request is None:
-            self._asked_ms = None
-            return False
-        self._asked_ms = now_ms
-        connection.send(request)
-        return True
-
-    def _on_response(self, connection: FrameConnection, data: bytes, start: int, end: int) -> None:
-        self._asked_ms = None
-        try:
-            self._copier.take(data, start, end, self._parts.clock.monotonic_ms())
-        except ProtocolViolation as error:
-            connection.close(str(error))
-            return
-        self._note_reached()
-        moved, self._copier.moved_to_remote = self._copier.moved_to_remote, []
-        for partition, log_start_offset in moved:
-            self._begin_behind_remote(partition, log_start_offset)
-        self._is_outdated = False
-        if not self._ask(connection) or self._copier.out_of_range:
-            self._wake.set()
-
-    def _on_written(self) -> None:
-        """Called when a thread has written part of the last response."""
-        was_waiting = self._copier.is_writing
-        self._copier.finish(self._parts.clock.monotonic_ms())
-        if was_waiting and not self._copier.is_writing:
-            self._resume()
-
-    def _on_slow_write(self) -> None:
-        self._write_timer = None
-        if self._copier.is_writing:
-            self._copier.detach(self._parts.clock.monotonic_ms())
-            self._resume()
-
-    def _resume(self) -> None:
-        if self._write_timer is not None:
-            self._write_timer.cancel()
-            self._write_timer = None
-        if self._connection is not None and not self._ask(self._connection):
-            self._wake.set()
-
     def _on_closed(self) -> None:
-        self._connection = None
+        self._cycle.on_closed()
         self._is_connected = False
-        self._asked_ms = None
         self._wake.set()
 
     # Waiting
@@ -334,17 +272,20 @@ class _Fetcher:
     async def _wait(self) -> bool:
         """Wait for work. Returns True if the in-flight request has timed out."""
         now_ms = self._parts.clock.monotonic_ms()
-        until_ms = self.session.due_ms() if self._asked_ms is None else self._asked_ms + int(self._parts.limits.response_timeout_ms)
-        if self._is_outdated and now_ms < self._reconnect_from_ms:
+        until_ms = (
+            self.session.due_ms() if self._cycle.sent_ms is None else self._cycle.sent_ms + int(self._parts.limits.response_timeout_ms)
+        )
+        if self._cycle.is_outdated and now_ms < self._reconnect_from_ms:
             until_ms = min(until_ms, self._reconnect_from_ms)
         with suppress(TimeoutError):
             async with asyncio.timeout(max(0, until_ms - now_ms) / 1000):
                 await self._wake.wait()
         self._wake.clear()
-        asked_ms = self._asked_ms
-        return asked_ms is not None and self._parts.clock.monotonic_ms() - asked_ms >= self._parts.limits.response_timeout_ms
+        sent_ms = self._cycle.sent_ms
+        return sent_ms is not None and self._parts.clock.monotonic_ms() - sent_ms >= self._parts.limits.response_timeout_ms
 
     async def _pause(self) -> None:
+        self._cycle.is_reached = False
         pause_ms = self._pause_ms = Backoff(int(FIRST_DELAY_MS), int(self._parts.limits.backoff_ms)).after(self._pause_ms)
         self._wake.clear()
         with suppress(TimeoutError):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import final
 
-from odradek.base.clock import Clock
+from odradek.base.clock import Clock, monotonic_ms_of
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
 from odradek.metadata.partition_registration import PartitionRegistration
 from odradek.replication.in_sync import FollowerProgress, InSyncReplicas
@@ -57,20 +57,21 @@ class Followers:
             end_offset,
             broker_epoch,
             log_end_offset=log_end_offset,
-            now_ms=self._clock.monotonic_ms(),
+            now_ms=monotonic_ms_of(self._clock),
             log_start_offset=log_start_offset,
         )
 
     def in_sync_at(self, replica: int, end_offset: int) -> FollowerProgress | None:
         """The progress of `replica` if it is in the ISR and its log ends at `end_offset`."""
-        for candidate, progress in self.in_sync.readable_from(end_offset):
-            if candidate == replica and progress.end_offset == end_offset:
-                return progress
-        return None
+        progress = self.in_sync.progress_of(replica)
+        if progress is None or not progress.is_in_sync:
+            return None
+        return progress if progress.log_start_offset <= end_offset == progress.end_offset else None
 
     def low_watermark(self, log_start_offset: int, eligible_leaders: tuple[int, ...]) -> int:
         """`InSyncReplicas.low_watermark` over the unfenced brokers and the ELR, whose members can lead without another fetch."""
         return self.in_sync.low_watermark(log_start_offset, lambda replica: replica in eligible_leaders or self._is_alive(replica))
 
-    def end_offsets(self) -> list[int]:
-        return self.in_sync.end_offsets(self._clock.monotonic_ms())
+    def lowest_end_offset(self, leader_end_offset: int) -> int:
+        now_ms = monotonic_ms_of(self._clock) if self.in_sync.has_follower_outside() else 0
+        return self.in_sync.lowest_end_offset(leader_end_offset, now_ms)

@@ -166,7 +166,7 @@ class LeaderSession:
     def taken(self, followed: FollowedPartition, partition: Partition) -> None:
         """Record that the partition's fetched data has been applied to its log."""
         followed.delay_ms = FIRST_DELAY_MS
-        if followed in self._delayed:
+        if self._delayed and followed in self._delayed:
             return
         log = partition.log
         # A former leader may truncate an epoch that has no records. Its log end offset is unchanged, but the leader needs the new last
@@ -225,9 +225,10 @@ class LeaderSession:
 
     def next_request(self, node_id: int, broker_epoch: int, now_ms: i64) -> bytes | None:
         """Return the next request frame, or None if there is nothing to fetch before `due_ms`."""
-        for followed in [followed for followed in self._delayed if followed.due_ms <= now_ms]:
-            del self._delayed[followed]
-            self._changed[followed] = None
+        if self._delayed:
+            for followed in [followed for followed in self._delayed if followed.due_ms <= now_ms]:
+                del self._delayed[followed]
+                self._changed[followed] = None
         is_full = self._epoch == INITIAL_EPOCH
         if is_full:
             self._forgotten.clear()
@@ -240,13 +241,11 @@ class LeaderSession:
             # The leader would close a session without partitions and respond immediately.
             self._epoch = INITIAL_EPOCH
             return None
-        forgotten = list(self._forgotten)
-        self._forgotten.clear()
-        return self._frame(named, forgotten, node_id, broker_epoch, now_ms)
+        return self._frame(named, node_id, broker_epoch, now_ms)
 
-    def _take_changed(self, now_ms: i64) -> list[tuple[FollowedPartition, Partition]]:
+    def _take_changed(self, now_ms: i64) -> list[FollowedPartition]:
         """Return the partitions to list in this request. One that is not available locally yet is delayed."""
-        named: list[tuple[FollowedPartition, Partition]] = []
+        named: list[FollowedPartition] = []
         if self._unsynced:
             self._changed.update(self._unsynced)
             self._unsynced.clear()
@@ -259,7 +258,8 @@ class LeaderSession:
                 self.hold(followed, now_ms + WRITE_POLL_MS)
                 continue
             followed.is_in_session = True
-            self._forgotten.pop((followed.topic_id, followed.index), None)
+            if self._forgotten:
+                self._forgotten.pop((followed.topic_id, followed.index), None)
             if followed.log_start_offset != partition.log.log_start_offset or followed.log_end_offset > partition.log.log_end_offset:
                 # The log may have been truncated. Consumers that fetch from this follower are not polled while they are idle.
                 partition.log_start_moved()
@@ -270,18 +270,11 @@ class LeaderSession:
                 self._sync_log_start(partition)
             followed.log_end_offset = partition.log.log_end_offset
             followed.last_epoch = partition.log.leader_epochs.latest_epoch
-            named.append((followed, partition))
+            named.append(followed)
         self._changed.clear()
         return named
 
-    def _frame(
-        self,
-        named: list[tuple[FollowedPartition, Partition]],
-        forgotten: list[tuple[bytes, int]],
-        node_id: int,
-        broker_epoch: int,
-        now_ms: i64,
-    ) -> bytes:
+    def _frame(self, named: list[FollowedPartition], node_id: int, broker_epoch: int, now_ms: i64) -> bytes:
         out = BytesWriter()
         write_i32_be(out, 0)
         self._correlation_id = (self._correlation_id + 1) & 0x7FFFFFFF
@@ -306,7 +299,7 @@ class LeaderSession:
         write_i32_be(out, i32(self._session_id))
         write_i32_be(out, i32(self._epoch))
         self._write_named(out, named)
-        _write_forgotten(out, forgotten)
+        self._write_forgotten(out)
         # An empty rack id, which only consumers set.
         write_unsigned_varint(out, 1)
         out.append(1)
@@ -317,32 +310,34 @@ class LeaderSession:
         out.append(0)
         return finished_frame(out)
 
-    def _write_named(self, out: BytesWriter, named: list[tuple[FollowedPartition, Partition]]) -> None:
-        topics: list[list[tuple[FollowedPartition, Partition]]] = []
-        for each in named:
-            if topics and topics[-1][0][0].topic_id == each[0].topic_id:
-                topics[-1].append(each)
+    def _write_named(self, out: BytesWriter, named: list[FollowedPartition]) -> None:
+        topics: list[list[FollowedPartition]] = []
+        for followed in named:
+            if topics and topics[-1][0].topic_id == followed.topic_id:
+                topics[-1].append(followed)
             else:
-                topics.append([each])
+                topics.append([followed])
         write_unsigned_varint(out, len(topics) + 1)
         for topic in topics:
-            out.write(topic[0][0].topic_id)
+            out.write(topic[0].topic_id)
             write_unsigned_varint(out, len(topic) + 1)
-            for followed, partition in topic:
+            for followed in topic:
                 write_i32_be(out, i32(followed.index))
                 write_i32_be(out, i32(followed.leader_epoch))
                 write_i64_be(out, followed.log_end_offset)
-                write_i32_be(out, i32(partition.log.leader_epochs.latest_epoch))
+                write_i32_be(out, i32(followed.last_epoch))
                 write_i64_be(out, followed.log_start_offset)
                 write_i32_be(out, i32(self._limits.partition_bytes_max))
                 out.append(0)
             out.append(0)
 
-
-def _write_forgotten(out: BytesWriter, forgotten: list[tuple[bytes, int]]) -> None:
-    write_unsigned_varint(out, len(forgotten) + 1)
-    for topic_id, index in forgotten:
-        out.write(topic_id)
-        write_unsigned_varint(out, 2)
-        write_i32_be(out, i32(index))
-        out.append(0)
+    def _write_forgotten(self, out: BytesWriter) -> None:
+        write_unsigned_varint(out, len(self._forgotten) + 1)
+        if not self._forgotten:
+            return
+        for topic_id, index in self._forgotten:
+            out.write(topic_id)
+            write_unsigned_varint(out, 2)
+            write_i32_be(out, i32(index))
+            out.append(0)
+        self._forgotten.clear()

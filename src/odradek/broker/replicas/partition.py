@@ -18,7 +18,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, final
 
-from odradek.base.error_codes import NO_ERROR, ErrorCode
+from odradek.base.compiled_constants import NO_ERROR
+from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import StorageFailure
 from odradek.base.identifiers import NO_LEADER_EPOCH, TopicPartition, Uuid
 from odradek.broker.replicas.reserve_topics import may_use_reserve
@@ -63,6 +64,7 @@ class Partition:
         "_in_sync_min",
         "_may_use_reserve",
         "_purgatory",
+        "_replicas",
         "_transaction_guards",
         "fetched_bytes",
         "fetches_count",
@@ -139,6 +141,7 @@ class Partition:
         # True only while `flush_refused` fails the requests that wait for an fsync.
         self.is_flush_refused = False
         self.registration: PartitionRegistration | None = None
+        self._replicas: tuple[int, ...] = ()
         self.is_internal = is_internal_topic(topic)
         self._may_use_reserve = may_use_reserve(topic)
         self.produce_rules = _RULES.of(log.configuration)
@@ -170,6 +173,12 @@ class Partition:
     def topic_partition(self) -> TopicPartition:
         return self.log.topic_partition
 
+    def has_replica(self, broker_id: int) -> bool:
+        for replica in self._replicas:  # noqa: SIM110  # `in` would create an int object for every fetch
+            if replica == broker_id:
+                return True
+        return False
+
     def guard_transaction(self, producer_id: int, guard: object) -> None:
         """Record that the producer's transaction is being verified with another broker."""
         if self._transaction_guards is None:
@@ -198,6 +207,7 @@ class Partition:
             self.is_held = False
             self._finish_epoch()
         self.registration = registration
+        self._replicas = registration.replicas
         self.is_withdrawn = self.node_id in registration.withdrawn_replicas
         self._count_in_sync()
         self.leader_id = registration.leader
@@ -360,12 +370,12 @@ class Partition:
             return False
         log = self.log
         before = log.high_watermark
-        log_ends = [int(log.tail.promised_end())]
+        lowest = int(log.tail.promised_end())
         if self.followers is not None:
-            log_ends += self.followers.end_offsets()
+            lowest = self.followers.lowest_end_offset(lowest)
         elif self._in_sync_count > 1:
             return False
-        after = next_high_watermark(before, log_ends, in_sync_count=self._in_sync_count, replicas_min_in_sync=self._in_sync_min)
+        after = next_high_watermark(before, lowest, in_sync_count=self._in_sync_count, replicas_min_in_sync=self._in_sync_min)
         if after == before:
             return False
         log.advance_high_watermark(after)

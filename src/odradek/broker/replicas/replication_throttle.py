@@ -61,6 +61,7 @@ class ReplicationThrottle:
         "_rate_setting",
         "_replicas_setting",
         "_settings",
+        "is_active",
     )
 
     def __init__(
@@ -80,6 +81,8 @@ class ReplicationThrottle:
         self._node_id = node_id
         # The throttled partition indexes on this broker; None means all.
         self._partitions_by_topic: dict[str, frozenset[int] | None] = {}
+        # Whether any replica is throttled; most of the time none is. Every fetch reads this.
+        self.is_active = False
 
     @classmethod
     def as_leader(cls, clock: Clock, node_id: int, settings: Settings) -> ReplicationThrottle:
@@ -96,8 +99,11 @@ class ReplicationThrottle:
         if self._move_rate is not None:
             self._follow_reassignments(delta)
         self._caught_up_at_ms = {key: at_ms for key, at_ms in self._caught_up_at_ms.items() if self._is_joining(image, *key)}
-        if not delta.configs.changed:
-            return
+        if delta.configs.changed:
+            self._follow_configs(delta, image)
+        self.is_active = bool(self._partitions_by_topic or self._moving)
+
+    def _follow_configs(self, delta: MetadataDelta, image: MetadataImage) -> None:
         if self._move_rate is None and delta.configs.is_changed(ResourceType.BROKER, CLUSTER_DEFAULT):
             # Self-balancing may have been enabled dynamically. The rate outlasts a pause, because moves in progress continue.
             defaults, _ = applicable(image.configs.of_cluster(), is_per_broker=False)
@@ -131,11 +137,6 @@ class ReplicationThrottle:
                     self._moving.add((topic_id, index))
                 else:
                     self._moving.discard((topic_id, index))
-
-    @property
-    def is_active(self) -> bool:
-        """Whether any replica is throttled; most of the time none is."""
-        return bool(self._partitions_by_topic or self._moving)
 
     def burst_bytes(self, partition: Partition, follower: int) -> int | None:
         """How many throttled bytes a response to `follower` may carry now, or None if this partition must not be delayed."""

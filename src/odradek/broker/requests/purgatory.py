@@ -15,7 +15,7 @@ import logging
 from collections.abc import Callable, Hashable, Iterable
 from typing import Protocol, final
 
-from odradek.base.clock import Clock
+from odradek.base.clock import Clock, monotonic_ms_of
 from odradek.broker.requests.timer_wheel import Timer, TimerWheel
 
 log = logging.getLogger("odradek.broker.purgatory")
@@ -54,12 +54,12 @@ class Parking:
 
     __slots__ = ("_purgatory", "_timer", "keys", "operation")
 
-    def __init__(self, purgatory: Purgatory, operation: ParkedOperation, keys: list[Hashable]) -> None:
+    def __init__(self, purgatory: Purgatory, operation: ParkedOperation) -> None:
         self._purgatory = purgatory
         self._timer: Timer | None = None
         # Cleared on completion: the operation references its parking, and the cycle would survive until a garbage collection.
         self.operation: ParkedOperation | None = operation
-        self.keys = keys
+        self.keys: list[Hashable] = []
 
     @property
     def is_over(self) -> bool:
@@ -67,10 +67,17 @@ class Parking:
         return self.operation is None
 
     def add_key(self, key: Hashable) -> None:
-        """Also wait for `key`, which must be new to this operation. Does nothing when the operation is done."""
-        if self.operation is not None:
-            self.keys.append(key)
-            self._purgatory._watchers.setdefault(key, {})[self] = None
+        """Also wait for `key`. Does nothing if the operation already does, or is done."""
+        if self.operation is None:
+            return
+        watchers = self._purgatory._watchers.get(key)
+        if watchers is None:
+            self._purgatory._watchers[key] = {self: None}
+        elif self in watchers:
+            return
+        else:
+            watchers[self] = None
+        self.keys.append(key)
 
     def cancel(self) -> None:
         """Remove the operation without a response. Does nothing if it has completed."""
@@ -124,25 +131,26 @@ class Purgatory:
         short wait, and the node's memory stays bounded. Pass `is_limited=False` for operations that are bounded elsewhere and would
         immediately park again.
         """
-        parking = Parking(self, operation, list(dict.fromkeys(keys)))
+        parking = Parking(self, operation)
         if is_limited and len(self._wheel) >= self._parked_max:
             parking.operation = None
             self._expired_count += 1
             operation.expire()
             return parking
-        for key in parking.keys:
-            watchers = self._watchers.get(key)
-            if watchers is None:
-                watchers = self._watchers[key] = {}
-            watchers[parking] = None
-        parking._timer = self._wheel.add(deadline_ms, parking, self._clock.monotonic_ms())
+        for key in keys:
+            parking.add_key(key)
+        parking._timer = self._wheel.add(deadline_ms, parking, monotonic_ms_of(self._clock))
         if self._handle is None or deadline_ms < self._armed_for_ms:
             self._arm(deadline_ms)
         return parking
 
     def watch(self, key: Hashable, watcher: Watcher) -> None:
         """Notify `watcher` of the next change of `key`, before the parked operations are tried."""
-        self._one_shot_watchers.setdefault(key, {})[watcher] = None
+        watchers = self._one_shot_watchers.get(key)
+        if watchers is None:
+            self._one_shot_watchers[key] = {watcher: None}
+        else:
+            watchers[watcher] = None
 
     def unwatch(self, key: Hashable, watcher: Watcher) -> None:
         """Undo `watch`. Does nothing if the watcher has been notified."""
@@ -173,7 +181,7 @@ class Purgatory:
 
     def _try_parked(self, key: Hashable) -> int:
         watchers = self._watchers.get(key)
-        if not watchers:
+        if watchers is None:
             return 0
         if self._deferrals_count:
             self._deferred.append(key)
@@ -236,9 +244,10 @@ class Purgatory:
         parking.operation = None
         for key in parking.keys:
             watchers = self._watchers[key]
-            del watchers[parking]
-            if not watchers:
+            if len(watchers) == 1:
                 del self._watchers[key]
+            else:
+                del watchers[parking]
         assert parking._timer is not None
         self._wheel.cancel(parking._timer)
         parking._timer = None

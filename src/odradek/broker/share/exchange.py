@@ -12,8 +12,10 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Final, final
 
-from odradek.base.error_codes import NO_ERROR, ErrorCode
+from odradek.base.compiled_constants import NO_ERROR
+from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
+from odradek.broker.access.permissions import READ, TOPIC
 from odradek.broker.cluster_view.leader_hints import LeaderEndpoint, leader_hint
 from odradek.broker.requests.context import RequestContext
 from odradek.broker.requests.response_frame import encode_response
@@ -30,7 +32,6 @@ from odradek.coordinator.shard import Refusal
 from odradek.net.frame_connection import FrameConnection
 from odradek.net.output import FileRange, HeldResponse
 from odradek.protocol import api_keys
-from odradek.security.acl import AclOperation, ResourceKind
 
 RECORD_LIMIT_MODE: Final = 1
 # A session keeps this many partitions that do not exist. Further ones get their error once, so that they cannot fill the memory.
@@ -92,7 +93,7 @@ class Exchange:
         access = self._parts.access
         if access is not None:
             if topic.name not in self._may_read:
-                self._may_read[topic.name] = access.may(self._context, AclOperation.READ, ResourceKind.TOPIC, topic.name)
+                self._may_read[topic.name] = access.may(self._context, READ, TOPIC, topic.name)
             if not self._may_read[topic.name]:
                 return ErrorCode.TOPIC_AUTHORIZATION_FAILED, topic.name
         return NO_ERROR if name[1] in topic.partitions else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, topic.name

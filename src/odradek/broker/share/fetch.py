@@ -13,7 +13,8 @@ import logging
 from collections.abc import Callable, Hashable
 from typing import Final, final
 
-from odradek.base.error_codes import NO_ERROR, ErrorCode
+from odradek.base.compiled_constants import NO_ERROR
+from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.broker.requests.purgatory import Parking
 from odradek.broker.share.acquisition import Demand

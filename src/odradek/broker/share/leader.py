@@ -16,7 +16,8 @@ from collections.abc import Callable, Hashable, Sequence
 from functools import partial
 from typing import Final, final
 
-from odradek.base.error_codes import NO_ERROR, ErrorCode
+from odradek.base.compiled_constants import NO_ERROR
+from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.requests.later import Later

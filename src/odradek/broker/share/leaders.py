@@ -11,7 +11,8 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterator
 from typing import final
 
-from odradek.base.error_codes import NO_ERROR, ErrorCode
+from odradek.base.compiled_constants import NO_ERROR
+from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.broker.requests.purgatory import Parking
 from odradek.broker.share.in_flight import Run

@@ -16,7 +16,8 @@ from collections.abc import Callable
 from struct import Struct
 from typing import TYPE_CHECKING, Final, cast, final
 
-from odradek.base.error_codes import NO_ERROR, ErrorCode
+from odradek.base.compiled_constants import NO_ERROR
+from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import CorruptRecords, RequestRefused, StorageFailure
 from odradek.broker.fetch.cold_reads import ColdReads
 from odradek.broker.fetch.plan import FetchParameters, PartitionFetch, PartitionResult, RemoteRange

@@ -16,6 +16,7 @@ from mypy_extensions import i64
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
+from odradek.broker.access.permissions import GROUP, READ
 from odradek.broker.requests.context import RequestContext, context_of
 from odradek.broker.requests.frame_path import FramePath
 from odradek.broker.requests.purgatory import Parking
@@ -28,7 +29,6 @@ from odradek.net.frame_connection import FrameConnection
 from odradek.protocol import api_keys
 from odradek.protocol.messages.share_acknowledge import ShareAcknowledgeResponse
 from odradek.protocol.messages.share_fetch import ShareFetchResponse
-from odradek.security.acl import AclOperation, ResourceKind
 from odradek.wire.frame_cursor import FrameCursor
 
 MEMBER_ID_LENGTH_MAX: Final = 36
@@ -99,7 +99,7 @@ class SharePath(FramePath):
             raise RequestRefused(ErrorCode.UNSUPPORTED_VERSION)
         if group_id is None:
             raise RequestRefused(ErrorCode.INVALID_REQUEST)
-        if access is not None and not access.may(context, AclOperation.READ, ResourceKind.GROUP, group_id):
+        if access is not None and not access.may(context, READ, GROUP, group_id):
             raise RequestRefused(ErrorCode.GROUP_AUTHORIZATION_FAILED)
         if not member_id or len(member_id) > MEMBER_ID_LENGTH_MAX:
             raise RequestRefused(ErrorCode.INVALID_REQUEST)

@@ -13,7 +13,8 @@ from typing import final
 from librt.strings import write_i16_be, write_i32_be
 from mypy_extensions import i16, i32, i64
 
-from odradek.base.error_codes import NO_ERROR, error_entry
+from odradek.base.compiled_constants import NO_ERROR
+from odradek.base.error_codes import error_entry
 from odradek.base.identifiers import Uuid
 from odradek.broker.access.frame_checks import FrameChecks
 from odradek.broker.access.permissions import Access

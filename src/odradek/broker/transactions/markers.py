@@ -17,7 +17,8 @@ from collections.abc import Callable, Hashable
 from typing import TYPE_CHECKING, Final, final
 
 from odradek.base.backoff import Backoff
-from odradek.base.error_codes import NO_ERROR, ErrorCode
+from odradek.base.compiled_constants import NO_ERROR
+from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import StorageFailure
 from odradek.broker.coordinators.parts import CoordinatorParts
 from odradek.broker.coordinators.shard_runner import ShardRunner

@@ -8,7 +8,8 @@ from __future__ import annotations
 from librt.strings import BytesWriter, write_i16_be, write_i32_be
 from mypy_extensions import i16, i32
 
-from odradek.base.error_codes import NO_ERROR, ErrorCode, error_entry
+from odradek.base.compiled_constants import NO_ERROR
+from odradek.base.error_codes import ErrorCode, error_entry
 from odradek.coordinator.transaction.producer_requests import JoinedTopic
 from odradek.net.frame_connection import ErrorListener
 from odradek.wire.frame_cursor import FrameCursor

@@ -15,7 +15,7 @@ from mypy_extensions import i64
 
 from odradek.base.identifiers import NO_PRODUCER_ID
 from odradek.broker.access.frame_checks import FrameChecks
-from odradek.broker.access.permissions import Access
+from odradek.broker.access.permissions import TOPIC, TRANSACTIONAL_ID, WRITE, Access
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
 from odradek.broker.requests.frame_path import FramePath
 from odradek.broker.requests.held_response import DeferredResponse
@@ -28,7 +28,6 @@ from odradek.coordinator.transaction.transaction import EPOCH_BUMP_VERSION
 from odradek.net.frame_connection import FrameConnection
 from odradek.protocol import api_keys
 from odradek.protocol.field_versions import ADD_PARTITIONS_TO_TXN_TRANSACTIONS_SINCE, END_TXN_RESPONSE_PRODUCER_ID_SINCE
-from odradek.security.acl import AclOperation, ResourceKind
 
 # The transaction version of producers that send AddPartitionsToTxn and keep their epoch across transactions.
 OLD_CLIENT_VERSION: Final = 0
@@ -56,7 +55,7 @@ class EndTxnPath(FramePath):
         asked = request.producer
         name = asked.transactional_id
         checks = FrameChecks(self._access, connection)
-        if not checks.allows(AclOperation.WRITE, ResourceKind.TRANSACTIONAL_ID, name):
+        if not checks.allows(WRITE, TRANSACTIONAL_ID, name):
             return False
         client_version = EPOCH_BUMP_VERSION if asked.version >= END_TXN_RESPONSE_PRODUCER_ID_SINCE else OLD_CLIENT_VERSION
         if client_version >= EPOCH_BUMP_VERSION and self._transactions.ends_with_other_producer_id(name):
@@ -106,12 +105,12 @@ class AddPartitionsToTxnPath(FramePath):
             return False
         asked = request.producer
         checks = FrameChecks(self._access, connection)
-        if not checks.allows(AclOperation.WRITE, ResourceKind.TRANSACTIONAL_ID, asked.transactional_id):
+        if not checks.allows(WRITE, TRANSACTIONAL_ID, asked.transactional_id):
             return False
         topics = self._metadata.image.topics
         for topic in request.topics:
             found = topics.by_name.get(topic.name)
-            if found is None or is_internal_topic(topic.name) or not checks.allows(AclOperation.WRITE, ResourceKind.TOPIC, topic.name):
+            if found is None or is_internal_topic(topic.name) or not checks.allows(WRITE, TOPIC, topic.name):
                 return False
             for index in topic.indexes:
                 if index not in found.partitions:

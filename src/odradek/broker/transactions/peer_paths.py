@@ -16,7 +16,7 @@ from mypy_extensions import i64
 
 from odradek.base.error_codes import ErrorCode
 from odradek.broker.access.frame_checks import FrameChecks
-from odradek.broker.access.permissions import Access
+from odradek.broker.access.permissions import ALTER, CLUSTER, Access
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
 from odradek.broker.replicas.registry import PartitionRegistry
 from odradek.broker.requests.frame_path import LARGE_REQUEST_SIZE_MIN, FramePath
@@ -29,7 +29,7 @@ from odradek.coordinator.transaction.transaction import EPOCH_BUMP_VERSION
 from odradek.net.frame_connection import FrameConnection
 from odradek.protocol.api_keys import ADD_PARTITIONS_TO_TXN, WRITE_TXN_MARKERS
 from odradek.protocol.field_versions import WRITE_TXN_MARKERS_TRANSACTION_VERSION_SINCE
-from odradek.security.acl import CLUSTER_NAME, AclOperation, ResourceKind
+from odradek.security.acl import CLUSTER_NAME
 from odradek.wire.frame_cursor import FrameCursor
 from odradek.wire.frame_writing import finished_frame, flexible_response, write_compact_string, write_length
 
@@ -186,7 +186,7 @@ class MarkersPath(FramePath):
 
     def handle(self, connection: FrameConnection, data: bytes, start: i64, end: i64) -> bool:
         checks = FrameChecks(self._access, connection)
-        is_allowed = checks.suffices(AclOperation.ALTER, ResourceKind.CLUSTER, CLUSTER_NAME) or checks.is_from_broker()
+        is_allowed = checks.suffices(ALTER, CLUSTER, CLUSTER_NAME) or checks.is_from_broker()
         if end - start >= LARGE_REQUEST_SIZE_MIN or not is_allowed:
             return False
         cursor = FrameCursor(data, start, end)

@@ -15,7 +15,8 @@ from typing import Final, cast, final
 from librt.strings import BytesWriter, write_i16_be, write_i64_be
 from mypy_extensions import i16, i64
 
-from odradek.base.error_codes import NO_ERROR, ErrorCode, error_entry
+from odradek.base.compiled_constants import NO_ERROR
+from odradek.base.error_codes import ErrorCode, error_entry
 from odradek.broker.coordinators.peer_calls import PeerApi, PeerCall
 from odradek.broker.coordinators.peer_channel import PeerChannels
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher

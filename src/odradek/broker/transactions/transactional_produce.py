@@ -16,7 +16,8 @@ import asyncio
 from typing import TYPE_CHECKING, Final, final
 
 from odradek.base.clock import Clock
-from odradek.base.error_codes import NO_ERROR, ErrorCode
+from odradek.base.compiled_constants import NO_ERROR
+from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.broker.configs.dynamic import DynamicConfiguration
 from odradek.broker.produce.request import ProducedPart, ProduceFrame

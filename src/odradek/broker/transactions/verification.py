@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Final
 
 from mypy_extensions import i64
 
-from odradek.base.error_codes import NO_ERROR, ErrorCode
+from odradek.base.compiled_constants import NO_ERROR
+from odradek.base.error_codes import ErrorCode
 from odradek.broker.configs.dynamic import DynamicConfiguration
 from odradek.broker.produce.request import ProduceFrame
 from odradek.broker.produce.transaction_gate import IMPLICIT_JOIN_VERSION_MIN

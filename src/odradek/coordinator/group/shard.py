@@ -60,6 +60,7 @@ from odradek.protocol.messages.sync_group import SyncGroupRequest, SyncGroupResp
 from odradek.protocol.messages.txn_offset_commit import TxnOffsetCommitRequest
 
 ACTIONS_PER_TURN_MAX: Final = 8
+_GROUP: Final = ResourceType.GROUP
 
 Action = Callable[[Moment], Outcome]
 AnyGroupType = TypeVar("AnyGroupType", bound=GroupType)
@@ -122,7 +123,7 @@ class GroupShard:
         return self._offsets
 
     def _settings_of(self, group_id: str) -> GroupSettings:
-        return self._settings().for_group(self._image.configs.of(ResourceType.GROUP, group_id))
+        return self._settings().for_group(self._image.configs.of(_GROUP, group_id))
 
     # Members of consumer groups
 

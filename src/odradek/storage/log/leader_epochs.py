@@ -40,6 +40,7 @@ class LeaderEpochs:
         "_written",
         "durable_version",
         "is_partial",
+        "latest_epoch",
         "syncs_every_write",
         "version",
     )
@@ -51,6 +52,8 @@ class LeaderEpochs:
         self._filesystem = filesystem
         self._directory = directory
         self._entries: tuple[EpochStart, ...] = tuple(known or ())
+        # The greatest epoch, -1 in a log that never had a leader. Every fetch reads it, so `_set_entries` keeps it current.
+        self.latest_epoch: int = self._entries[-1].epoch if self._entries else NO_LEADER_EPOCH
         # The entries in the file.
         self._written = self._entries
         # The number of times that the file was replaced, and the latest version that is durable.
@@ -65,10 +68,9 @@ class LeaderEpochs:
     def entries(self) -> list[EpochStart]:
         return list(self._entries)
 
-    @property
-    def latest_epoch(self) -> int:
-        """The greatest epoch, -1 in a log that never had a leader."""
-        return self._entries[-1].epoch if self._entries else NO_LEADER_EPOCH
+    def _set_entries(self, entries: tuple[EpochStart, ...]) -> None:
+        self._entries = entries
+        self.latest_epoch = entries[-1].epoch if entries else NO_LEADER_EPOCH
 
     @property
     def written_epoch(self) -> int:
@@ -90,7 +92,7 @@ class LeaderEpochs:
         entries = list(self._entries)
         if not _adopt(entries, EpochStart(epoch, start_offset)):
             return False
-        self._entries = tuple(entries)
+        self._set_entries(tuple(entries))
         return True
 
     def write_changes(self) -> None:
@@ -129,7 +131,7 @@ class LeaderEpochs:
 
     def truncate_from_end(self, end_offset: int) -> None:
         """Remove the epochs that start at or after `end_offset`."""
-        self._entries = _with_records(self._entries, end_offset)
+        self._set_entries(_with_records(self._entries, end_offset))
 
     def spare_file(self, log_end_offset: int) -> None:
         """Before closing, revert to the file's entries if they differ only in epochs without records.
@@ -137,7 +139,7 @@ class LeaderEpochs:
         Opening the log drops those epochs anyway, and replacing the file would cost an fsync.
         """
         if self._can_spare_file(log_end_offset):
-            self._entries = self._written
+            self._set_entries(self._written)
 
     def is_settled(self, log_end_offset: int) -> bool:
         """Whether closing the log neither writes nor syncs the file."""
@@ -151,14 +153,14 @@ class LeaderEpochs:
         passed = bisect_right(self._entries, start_offset, key=_start_of)
         if not passed or (passed == 1 and self._entries[0].start_offset == start_offset):
             return
-        self._entries = (EpochStart(self._entries[passed - 1].epoch, start_offset), *self._entries[passed:])
+        self._set_entries((EpochStart(self._entries[passed - 1].epoch, start_offset), *self._entries[passed:]))
 
     def fill_in(self, earlier: Sequence[EpochStart]) -> None:
         """Prepend epochs that were recovered from earlier batches."""
-        self._entries = (*earlier, *[entry for entry in self._entries if entry.epoch > earlier[-1].epoch])
+        self._set_entries((*earlier, *[entry for entry in self._entries if entry.epoch > earlier[-1].epoch]))
 
     def clear(self) -> None:
-        self._entries = ()
+        self._set_entries(())
 
     def moved_to(self, directory: str) -> None:
         """Record that the log's directory was renamed."""
@@ -186,7 +188,7 @@ class LeaderEpochs:
         adopted: list[EpochStart] = []
         for entry in entries:
             _adopt(adopted, entry)
-        self._entries = tuple(adopted)
+        self._set_entries(tuple(adopted))
 
     def _is_written(self) -> bool:
         return self._written == self._entries

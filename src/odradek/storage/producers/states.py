@@ -91,12 +91,15 @@ class ProducerStates:
         transactions = self._transactions
         if transactions is None:
             return None
-        first_undecided = next(iter(transactions.ongoing)) if transactions.ongoing else None
         self.forget_replicated(high_watermark)
-        if not transactions.unreplicated:
-            return first_undecided
-        first_unreplicated = min(transactions.unreplicated)
-        return first_unreplicated if first_undecided is None else min(first_undecided, first_unreplicated)
+        first_unstable: int | None = None
+        for first_offset in transactions.ongoing:
+            first_unstable = first_offset
+            break
+        for first_offset in transactions.unreplicated:
+            if first_unstable is None or first_offset < first_unstable:
+                first_unstable = first_offset
+        return first_unstable
 
     def begin_transaction(self, producer_id: int, first_offset: int) -> None:
         """Register a transaction whose entry's `transaction_first_offset` has just been set."""
@@ -152,8 +155,12 @@ class ProducerStates:
     def forget_replicated(self, high_watermark: int) -> None:
         """Drop the completed transactions whose markers are below the new high watermark or log start offset."""
         transactions = self._transactions
-        if transactions is not None and transactions.unreplicated:
-            transactions.unreplicated = {first: last for first, last in transactions.unreplicated.items() if last >= high_watermark}
+        if transactions is None or not transactions.unreplicated:
+            return
+        for marker_offset in transactions.unreplicated.values():
+            if marker_offset < high_watermark:
+                transactions.unreplicated = {first: last for first, last in transactions.unreplicated.items() if last >= high_watermark}
+                return
 
     def forget_transactions_below(self, offset: int) -> None:
         """Drop the open transactions whose records are all below `offset`. A standby misses the markers that its primary has deleted."""

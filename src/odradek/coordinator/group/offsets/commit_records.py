@@ -10,7 +10,8 @@ from typing import Final, final
 from librt.strings import BytesWriter, write_i16_be, write_i32_be, write_i64_be
 from mypy_extensions import i16, i32, i64
 
-from odradek.base.identifiers import ZERO_UUID, Uuid
+from odradek.base.compiled_constants import ZERO_UUID
+from odradek.base.identifiers import Uuid
 from odradek.coordinator.group.offsets.committed_offset import CommittedOffset
 from odradek.coordinator.record import CoordinatorRecord, name_of_record
 from odradek.wire.frame_writing import write_unsigned_varint

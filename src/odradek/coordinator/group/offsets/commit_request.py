@@ -12,8 +12,9 @@ from typing import Final, final
 from librt.strings import read_i16_be, read_i32_be, read_i64_be
 from mypy_extensions import i64
 
+from odradek.base.compiled_constants import ZERO_UUID
 from odradek.base.error_codes import ErrorCode
-from odradek.base.identifiers import ZERO_UUID, Uuid
+from odradek.base.identifiers import Uuid
 from odradek.coordinator.shard import Result
 from odradek.protocol.field_versions import (
     OFFSET_COMMIT_COMMITTED_LEADER_EPOCH_SINCE,

@@ -6,7 +6,8 @@ from typing import final
 
 from mypy_extensions import i64, mypyc_attr
 
-from odradek.base.identifiers import ZERO_UUID, Uuid
+from odradek.base.compiled_constants import ZERO_UUID
+from odradek.base.identifiers import Uuid
 
 
 # Instances cannot be part of a reference cycle, so the garbage collector does not need to track them.

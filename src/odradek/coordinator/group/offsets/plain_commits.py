@@ -14,8 +14,9 @@ from typing import Final, final
 from librt.strings import read_i16_be, read_i32_be, read_i64_be
 from mypy_extensions import i64
 
+from odradek.base.compiled_constants import ZERO_UUID
 from odradek.base.errors import ProtocolViolation
-from odradek.base.identifiers import ZERO_UUID, Uuid
+from odradek.base.identifiers import Uuid
 from odradek.coordinator.group.offsets.committed_offset import CommittedOffset
 from odradek.coordinator.latest_records import LatestRecords
 from odradek.protocol.internal_records.group import OffsetCommitKey

@@ -9,8 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final, final
 
-from odradek.base.error_codes import NO_ERROR, ErrorCode
-from odradek.base.identifiers import ZERO_UUID, Uuid
+from odradek.base.compiled_constants import NO_ERROR, ZERO_UUID
+from odradek.base.error_codes import ErrorCode
+from odradek.base.identifiers import Uuid
 from odradek.base.steps import Steps, complete
 from odradek.coordinator.group.caller import Caller
 from odradek.coordinator.group.classic.group import ClassicGroup, ClassicState
@@ -48,6 +49,8 @@ NO_RETENTION: Final = -1
 # The expiry time of an offset that follows its group's normal retention.
 NO_EXPIRY: Final = -1
 INVALID_OFFSET: Final = -1
+# The states in which a commit counts as a heartbeat.
+_KEPT_ALIVE_STATES: Final = (ClassicState.STABLE, ClassicState.PREPARING_REBALANCE)
 
 
 @final
@@ -79,9 +82,10 @@ class OffsetRequests:
         expire_timestamp_ms = NO_EXPIRY if retention_ms == NO_RETENTION else now.wall_ms + retention_ms
         outcome = Outcome()
         codes: list[ErrorCode] = []
+        metadata_max = self._settings().offset_metadata_bytes_max
         for topic in request.topics:
             of = GroupTopic(request.group_id, topic.name, topic.topic_id)
-            codes += [self._note(outcome, of, partition, now.wall_ms, expire_timestamp_ms) for partition in topic.partitions]
+            codes += [self._note(outcome, of, partition, now.wall_ms, expire_timestamp_ms, metadata_max) for partition in topic.partitions]
         outcome.responses.append((ticket, NotedOffsets(codes)))
         return outcome
 
@@ -95,30 +99,26 @@ class OffsetRequests:
             is_known_error = version >= GROUP_ID_NOT_FOUND_SINCE_VERSION
             return ErrorCode.GROUP_ID_NOT_FOUND if is_known_error else ErrorCode.ILLEGAL_GENERATION
         code = group.refusal_of_commit(request.member_id, request.group_instance_id, epoch, is_transactional=False, version=version)
-        if code is not ErrorCode.NONE:
+        if code is not NO_ERROR:
             return code
-        if isinstance(group, ClassicGroup) and group.state in (ClassicState.STABLE, ClassicState.PREPARING_REBALANCE):
+        if isinstance(group, ClassicGroup) and group.state in _KEPT_ALIVE_STATES:
             self._rebalance.keep_alive(group, group.members[request.member_id], now)
-        for topic in request.topics:
-            for partition in topic.partitions:
-                code = group.refusal_of_partition_commit(request.member_id, epoch, topic.name, topic.topic_id, partition.partition_index)
-                if code is not ErrorCode.NONE:
-                    return code
-        return ErrorCode.NONE
+        return self._refusal_of_partitions(group, request)
 
     def _refusal_of_new_group(self) -> ErrorCode:
-        return ErrorCode.GROUP_MAX_SIZE_REACHED if len(self._groups) >= self._settings().groups_max else ErrorCode.NONE
+        return ErrorCode.GROUP_MAX_SIZE_REACHED if len(self._groups) >= self._settings().groups_max else NO_ERROR
 
     def commit_in_transaction(self, ticket: Ticket, request: TxnOffsetCommitRequest, caller: Caller, now: Moment) -> Outcome:
         """Write offsets that take effect when the producer's transaction commits. The caller adds the group to the transaction."""
         code = self._refusal_of_transactional_commit(request, caller)
-        if code is not ErrorCode.NONE:
+        if code is not NO_ERROR:
             return Outcome.refusal(ticket, code)
         outcome = Outcome(producer=(request.producer_id, request.producer_epoch))
         codes: list[ErrorCode] = []
+        metadata_max = self._settings().offset_metadata_bytes_max
         for topic in request.topics:
             of = GroupTopic(request.group_id, topic.name, topic.topic_id)
-            codes += [self._note(outcome, of, partition, now.wall_ms, NO_EXPIRY) for partition in topic.partitions]
+            codes += [self._note(outcome, of, partition, now.wall_ms, NO_EXPIRY, metadata_max) for partition in topic.partitions]
         outcome.responses.append((ticket, NotedOffsets(codes)))
         return outcome
 
@@ -129,10 +129,11 @@ class OffsetRequests:
         partition: CommitPartition | OffsetCommitRequestPartition | TxnOffsetCommitRequestPartition,
         now_ms: int,
         expire_timestamp_ms: int,
+        metadata_max: int,
     ) -> ErrorCode:
         """Append the record for one offset to `outcome`, unless its metadata is too large."""
         metadata = partition.committed_metadata or ""
-        if _is_longer_than(metadata, self._settings().offset_metadata_bytes_max):
+        if _is_longer_than(metadata, metadata_max):
             return ErrorCode.OFFSET_METADATA_TOO_LARGE
         index, offset, leader_epoch = partition.partition_index, partition.committed_offset, partition.committed_leader_epoch
         if expire_timestamp_ms == NO_EXPIRY:
@@ -161,21 +162,24 @@ class OffsetRequests:
             code = self._refusal_of_new_group() if epoch < 0 else ErrorCode.GROUP_ID_NOT_FOUND
         else:
             code = group.refusal_of_commit(request.member_id, request.group_instance_id, epoch, is_transactional=True, version=version)
-            if code is ErrorCode.NONE:
+            if code is NO_ERROR:
                 code = self._refusal_of_partitions(group, request)
         # Older producers know neither error (KIP-1319).
         if version < TXN_OFFSET_COMMIT_TOPIC_ID_SINCE and code in (ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.STALE_MEMBER_EPOCH):
             return ErrorCode.ILLEGAL_GENERATION
         return code
 
-    def _refusal_of_partitions(self, group: Group, request: TxnOffsetCommitRequest) -> ErrorCode:
+    def _refusal_of_partitions(self, group: Group, request: OffsetCommitRequest | CommitRequest | TxnOffsetCommitRequest) -> ErrorCode:
+        if isinstance(group, ClassicGroup):
+            # Its generation covers all partitions.
+            return NO_ERROR
         epoch = request.generation_id_or_member_epoch
         for topic in request.topics:
             for partition in topic.partitions:
                 code = group.refusal_of_partition_commit(request.member_id, epoch, topic.name, topic.topic_id, partition.partition_index)
-                if code is not ErrorCode.NONE:
+                if code is not NO_ERROR:
                     return code
-        return ErrorCode.NONE
+        return NO_ERROR
 
     # Fetch
 
@@ -183,11 +187,11 @@ class OffsetRequests:
         """Return a group's committed offsets for the requested partitions, or for all partitions if `topics` is None."""
         group = self._groups.get(request.group_id)
         code = ErrorCode.GROUP_ID_NOT_FOUND if group is None else group.refusal_of_fetch(request.member_id, request.member_epoch)
-        if code not in (ErrorCode.NONE, ErrorCode.GROUP_ID_NOT_FOUND):
+        if code not in (NO_ERROR, ErrorCode.GROUP_ID_NOT_FOUND):
             return Outcome(responses=[(ticket, Refusal(code))])
-        by_topic = self._offsets.of_group(request.group_id) if code is ErrorCode.NONE else {}
+        by_topic = self._offsets.of_group(request.group_id) if code is NO_ERROR else {}
         group_id = request.group_id
-        checks_pending = is_stable_required and code is ErrorCode.NONE
+        checks_pending = is_stable_required and code is NO_ERROR
         if request.topics is None:
             count = sum([len(by_partition) for by_partition in by_topic.values()])
         else:
@@ -207,7 +211,7 @@ class OffsetRequests:
         group = self._groups.get(group_id)
         if group is None:
             return {}
-        if group.refusal_of_fetch(member_id, member_epoch) is not ErrorCode.NONE:
+        if group.refusal_of_fetch(member_id, member_epoch) is not NO_ERROR:
             return None
         return None if is_stable_required and self._offsets.has_pending(group_id) else self._offsets.of_group(group_id)
 
@@ -219,7 +223,7 @@ class OffsetRequests:
         code = ErrorCode.GROUP_ID_NOT_FOUND if group is None else group.refusal_of_offset_deletion()
         if not request.group_id:
             code = ErrorCode.INVALID_GROUP_ID
-        if group is None or code is not ErrorCode.NONE:
+        if group is None or code is not NO_ERROR:
             return Outcome.respond(ticket, OffsetDeleteResponse(error_code=code))
         outcome = Outcome()
         response = OffsetDeleteResponse()
@@ -229,7 +233,7 @@ class OffsetRequests:
             response.topics.append(result)
             for partition in topic.partitions:
                 index = partition.partition_index
-                code = ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC if is_subscribed else ErrorCode.NONE
+                code = ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC if is_subscribed else NO_ERROR
                 result.partitions.append(OffsetDeleteResponsePartition(partition_index=index, error_code=code))
                 if not is_subscribed and self._is_known(request.group_id, topic.name, index):
                     outcome.records.append(offset_tombstone(request.group_id, topic.name, index))

@@ -35,7 +35,13 @@ class OffsetStore:
 
     def of_topic(self, group_id: str, topic: str) -> dict[int, CommittedOffset]:
         """Return the mutable map of a group's offsets for a topic, creating it if needed."""
-        return self._by_group.setdefault(group_id, {}).setdefault(topic, {})
+        by_topic = self._by_group.get(group_id)
+        if by_topic is None:
+            by_topic = self._by_group[group_id] = {}
+        by_partition = by_topic.get(topic)
+        if by_partition is None:
+            by_partition = by_topic[topic] = {}
+        return by_partition
 
     def get(self, group_id: str, topic: str, partition: int) -> CommittedOffset | None:
         return self._by_group.get(group_id, {}).get(topic, {}).get(partition)
