@@ -13,6 +13,7 @@ from tests.sampling import QUICK_SELECTION
 LONG_FILES = (
     "tests/access/test_rest_and_console.py",
     "tests/access/test_sql_acls.py",
+    "tests/benchmarks/test_instructions.py",
     "tests/cli/apply/",
     "tests/connect/cdc/test_cdc_",
     "tests/connect/copies/statement/",
