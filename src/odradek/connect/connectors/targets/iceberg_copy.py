@@ -91,7 +91,8 @@ class IcebergCopy:
         raise RetriableError(f"{ATTEMPTS_MAX} commits to {self._name} in a row lost to other writers")
 
     def pages(self, table: Table) -> Iterator[list[tuple[Key, Row]]]:
-        """The rows of the current snapshot."""
+        """The rows of the catalog's current snapshot. After a rollback, that is not the one of the sink's last commit."""
+        self.table.refresh()
         key_positions = table.key_positions
         self._require_columns(table)
         for task in self.table.scan().plan_files():
