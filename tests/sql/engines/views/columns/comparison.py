@@ -4,6 +4,7 @@ python -m tests.sql.engines.views.columns.comparison [--seeds 200] [--first SEED
 
 For a view, it compares the final contents of the topic and of both stores, the committed counts of problems, and the processing log
 of the reader tasks. For a persistent query, it compares every record of every topic, the partition times and the whole processing log.
+A query that fails has to fail alike on both paths, and the last line lists such failures.
 """
 
 import argparse
@@ -33,6 +34,7 @@ from odradek.sql.language.types.sql_types import HEADERS_TYPE
 from odradek.sql.runtime.ddl.commands import plan_command
 from odradek.sql.runtime.ddl.view_query import ViewQueryPlan
 from odradek.sql.runtime.server.settings import VIEW_SETTINGS, SqlSettings
+from odradek.streams.errors import ProcessingError
 from tests.sql.engines.views.columns.queries import Queries
 from tests.sql.engines.views.columns.records import generate_topics
 from tests.sql.engines.views.columns.runs import Run
@@ -118,7 +120,10 @@ class Case:
             for name, limit in () if self.is_large else SMALL_LIMITS.items():
                 stack.enter_context(patch(f"odradek.{name}", limit))
             run = Run(application, self._topics, self._partitions | {sink.name: sink.partitions}, self.seed)
-            run.finish(2_000 if self.is_large else 100)
+            try:
+                run.finish(2_000 if self.is_large else 100)
+            except ProcessingError as error:
+                return {"failure": repr(error.__cause__)}
         counts["kills"] += run.kill_count * uses_columns
         counts["entries of the processing log"] += sum(map(len, run.failures.values())) * uses_columns
         written = {place: records for place, records in run.logs.items() if records and place[0] not in self._partitions}
@@ -175,6 +180,8 @@ def differences(seed, counts):
         assert not +on_rows, f"the row path has used columns: {on_rows}"
         counts.update(on_columns)
         counts["queries"] += 1
+        if "failure" in expected:
+            counts[f"queries that fail in rows with {expected['failure']}"] += 1
         counts["queries that used columns"] += bool(on_columns["decoded runs"] or on_columns["runs read ahead"])
         if differing := [name for name in expected | actual if expected.get(name) != actual.get(name)]:
             shown = (
