@@ -2,6 +2,9 @@
 
 Earlier releases registered other types for the same data: bytes and integers for Protobuf's decimals, dates and times, doubles for some
 decimals, and 64 bits for every integer of a query. A value is converted only if that does not change it.
+
+A source with a catalog publishes each table's schemas, and its readers rely on them. After a key goes from `bigint` to `int`, a sink takes
+a key with the registered `long` for a former key. So such a source registers the table's own types instead.
 """
 
 from __future__ import annotations
@@ -17,13 +20,15 @@ from odradek.connect.data.logical_types import DATE_NAME, DECIMAL_NAME, TIME_NAM
 from odradek.connect.data.schema import Field, Schema, replace_schema
 from odradek.serde import registered_schema
 from odradek.serde.bounded_cache import BoundedCache
-from odradek.serde.errors import RegistryRefused, RegistryUnavailable
+from odradek.serde.errors import RegistryRefused, RegistryUnavailable, refusal_error
+from odradek.serde.registry_client import registry_path
 from odradek.serde.schema_choice import SchemaChoice
 from odradek.serde.subject_names import NamelessSubject
 
 log = logging.getLogger("odradek.connect")
 
 SCHEMAS_MAX: Final = 1_000
+_NOT_FOUND: Final = 404
 _INCOMPATIBLE: Final = 409
 # The error code of a lookup, with auto.register.schemas=false.
 _SCHEMA_NOT_FOUND: Final = 40403
@@ -49,6 +54,8 @@ class RegisteredTypes:
         self._is_key = is_key
         # Whether a new schema is registered even if the registry's default compatibility level rejects it.
         self.follows_migrations = False
+        # Whether a catalog tells the readers which types to expect.
+        self.has_catalog = False
         self._waivers = AbandonedWaivers(choice.registry)
         self._checked_topics: set[str] = set()
         # An entry is an empty list until the registry rejects the schema.
@@ -60,10 +67,17 @@ class RegisteredTypes:
         """Raises SerdeError and DataError."""
         if self._choice.is_given_by_registry:
             found = self._from_subject(topic, schema)
+            if found is not None and not self._may_keep(schema, found.schema):
+                raise DataError(
+                    "the schema that the converter's settings select has other types than the table: "
+                    "register a schema with the table's types, or remove the use.latest and use.schema settings"
+                )
             return serialize(value, schema) if found is None else serialize(found.change(value), found.schema)
         if self.follows_migrations and topic not in self._checked_topics:
             self._waivers.end(self._choice.subject(topic, self._is_key, schema.name))
             self._checked_topics.add(topic)
+        if self.has_catalog:
+            return self._write_catalog_types(topic, value, schema, serialize)
         try:
             return self._write_compatibly(topic, value, schema, serialize)
         except RegistryRefused:
@@ -74,6 +88,38 @@ class RegisteredTypes:
             if not self.follows_migrations or self._is_key:
                 raise
         return self._write_own_types(topic, value, schema, serialize)
+
+    def may_have_kept_types(self, topic: str, schema: Schema) -> bool:
+        """Whether a version of the subject has types that a converter would have kept for this schema. Raises SerdeError."""
+        registry = self._choice.registry
+        subject = self._choice.subject(topic, self._is_key, schema.name)
+        versions = registry.ask("GET", registry_path("subjects", subject, "versions"))
+        if isinstance(versions, registered_schema.Refusal):
+            if versions.status == _NOT_FOUND:
+                return False
+            raise refusal_error(f"the versions of {subject} cannot be listed", versions)
+        registered = (registry.version(subject, version).schema for version in reversed(versions))
+        return any(_retyped(schema, self._translate(earlier, schema)) is not None for earlier in registered)
+
+    def _may_keep(self, schema: Schema, kept: Schema) -> bool:
+        """The readers of a catalog convert a value's 64-bit integers exactly. They need the table's types for anything else."""
+        return not self.has_catalog or (not self._is_key and _only_widens_integers(schema, kept))
+
+    def _write_catalog_types(
+        self, topic: str, value: Any, schema: Schema, serialize: Callable[[Any, Schema], bytes | None]
+    ) -> bytes | None:
+        """The registered types are the last resort, for a subject whose compatibility level cannot be waived."""
+        if known := self._rejection(topic, schema):
+            return serialize(known[0].change(value), known[0].schema)
+        try:
+            return self._write_own_types(topic, value, schema, serialize)
+        except (RegistryRefused, DataError) as error:
+            found = self._from_subject(topic, schema) if _is_rejection(error) or _is_rejection(error.__cause__) else None
+            if found is None or not self._may_keep(schema, found.schema):
+                raise
+        data = serialize(found.change(value), found.schema)
+        known.append(found)
+        return data
 
     def _write_own_types(self, topic: str, value: Any, schema: Schema, serialize: Callable[[Any, Schema], bytes | None]) -> bytes | None:
         try:
@@ -99,8 +145,7 @@ class RegisteredTypes:
         try:
             return serialize(value, schema)
         except RegistryRefused as error:
-            is_rejected = error.refusal.status == _INCOMPATIBLE or error.refusal.code == _SCHEMA_NOT_FOUND
-            if not is_rejected or (found := self._from_subject(topic, schema)) is None:
+            if not _is_rejection(error) or (found := self._from_subject(topic, schema)) is None:
                 raise
         data = serialize(found.change(value), found.schema)
         known.append(found)
@@ -117,6 +162,18 @@ class RegisteredTypes:
             raise
         except (NamelessSubject, RegistryRefused, DataError):
             return None  # the serializer reports what matters
+
+
+def _is_rejection(error: BaseException | None) -> bool:
+    return isinstance(error, RegistryRefused) and (error.refusal.status == _INCOMPATIBLE or error.refusal.code == _SCHEMA_NOT_FOUND)
+
+
+def _only_widens_integers(schema: Schema, kept: Schema) -> bool:
+    if schema.type == "struct":
+        return all(_only_widens_integers(field.schema, kept.by_name[field.name]) for field in schema.fields)
+    if schema.items is not None and kept.items is not None:
+        return _only_widens_integers(schema.items, kept.items)
+    return schema == kept or (schema.name is None and schema.type in ("int16", "int32"))
 
 
 def _retyped(schema: Schema, registered: Schema | None) -> Retyped | None:

@@ -65,6 +65,17 @@ class RegistryConverter(ABC):
         """Register new schemas that only the registry's default compatibility level rejects."""
         self._types.follows_migrations = True
 
+    def follow_catalog(self) -> None:
+        """Write the types that the source's catalog publishes, instead of those that the subject has."""
+        self._types.has_catalog = True
+
+    def may_have_kept_types(self, topic: str, schema: Schema) -> bool:
+        """Whether the topic can have records of this schema with the subject's earlier types. Raises RetriableError and DataError."""
+        try:
+            return self._types.may_have_kept_types(topic, schema)
+        except SerdeError as error:
+            raise converter_error(error) from error
+
     @classmethod
     def from_config(cls, config: Mapping[str, str], *, is_key: bool) -> Self:
         """Raises SettingError."""

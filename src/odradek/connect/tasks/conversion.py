@@ -128,6 +128,12 @@ class SourceOutlet:
             if follow := getattr(converter, "follow_migrations", None):
                 follow()
 
+    def follow_catalog(self) -> None:
+        """Make the converters that use a registry write the types that the source's catalog publishes."""
+        for converter in self.converters:
+            if follow := getattr(converter, "follow_catalog", None):
+                follow()
+
     @property
     def converters(self) -> tuple[Converter, Converter]:
         """For keys and for values."""

@@ -102,6 +102,8 @@ class Repairs:
         if capture.settings.topic_repair:
             outlet.follow_migrations()
             capture.control.can_suspend = True
+        if capture.settings.table_catalog:
+            outlet.follow_catalog()
         self._truncates = SkippedTruncates(self._parts)
         self._drift = Drift(self._parts, offsets)
         self._unsettled = UnsettledTopics(self._parts) if capture.settings.provide_transaction_metadata else None

@@ -31,6 +31,7 @@ REQUESTED: Final = "a user has requested it"
 LOG_GAP: Final = "the log has a gap"
 OLDER_TOPIC: Final = "the topic is older than the snapshot"
 REWRITE_REASONS: Final = (REQUESTED, LOG_GAP, OLDER_TOPIC)
+KEPT_TYPES: Final = "an earlier release may have written its rows with the types from before a migration"
 
 
 class Phase(StrEnum):
@@ -80,6 +81,8 @@ class TableState(NamedTuple):
     has_new_hidden_column: bool = False
     # Whether a repair may have moved rows to other partitions, and no user has requested a repair without moves since.
     has_moved_rows: bool = False
+    # Whether the topic's records have the types in the catalog, at least after the pending repair. See `kept_types`.
+    has_catalog_types: bool = False
 
     @classmethod
     def of(cls, fields: Fields) -> TableState:

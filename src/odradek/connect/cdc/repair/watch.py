@@ -19,12 +19,13 @@ from odradek.connect.cdc.common.envelope import ChangeEvents, table_topic
 from odradek.connect.cdc.common.incremental import UnreadableTable
 from odradek.connect.cdc.repair.added_columns import AddedColumns, Constant
 from odradek.connect.cdc.repair.announcements import Announced, Announcements
+from odradek.connect.cdc.repair.kept_types import may_have_kept_types
 from odradek.connect.cdc.repair.missing_value_encoding import constants_of
 from odradek.connect.cdc.repair.narrowing import has_other_columns, new_constants, scope_of_change, scope_of_columns
 from odradek.connect.cdc.repair.outlines import Outline, Outlines, Sighting
 from odradek.connect.cdc.repair.requirements import RecordFormat
 from odradek.connect.cdc.repair.scope import DEFAULTS, Scope
-from odradek.connect.cdc.repair.state import LOG_GAP, OLDER_TOPIC, TABLE, Phase, TableState, digests
+from odradek.connect.cdc.repair.state import KEPT_TYPES, LOG_GAP, OLDER_TOPIC, TABLE, Phase, TableState, digests
 from odradek.connect.cdc.repair.topics import TopicInfo, Topics
 from odradek.connect.cdc.repair.turns import Output
 from odradek.connect.core.offset_entries import entries, partition_of
@@ -451,6 +452,8 @@ class Watch:
             scope = None if is_snapshot_next else Scope(lacks_counts=True)
         if not (reason or state.needs_repair) and is_incomplete:
             reason, scope = "its topic cannot stay complete", None
+        if await self._has_kept_types(name):
+            reason, scope = KEPT_TYPES, None
         if reason:
             await self.require_repair(name, reason, scope)
         elif state.phase == Phase.MISSING:
@@ -465,7 +468,15 @@ class Watch:
             partition_count=count,
             grown_ms=grown_ms,
             definition=" ".join(sorted(current)),
+            has_catalog_types=self._has_catalog,
         )
+
+    async def _has_kept_types(self, name: str) -> bool:
+        """Only a table that an earlier release has checked can have them. Any other has an empty topic, or needs a full repair anyway."""
+        shape, state = self.shapes[name], self.states.get(name, TableState())
+        if not self._has_catalog or state.has_catalog_types or not state.definition or shape.problem:
+            return False
+        return await may_have_kept_types(self._capture, self._outlet, shape.table)
 
     async def _note_hidden_columns(self, name: str, old: TableState) -> None:
         """`old` is the state before this check."""
