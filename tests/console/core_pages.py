@@ -25,7 +25,7 @@ def write(bootstrap, topic, values, partitions=1, **options):
 def overview_shows_health_brokers_and_quorum(page, bootstrap):
     page.goto("")
 
-    expect(page.locator("main")).to_contain_text("the broker is up")
+    expect(page.locator("main")).to_contain_text("1 of 1 broker up")
     expect(page.get_by_role("region", name="KRaft quorum")).to_contain_text("Leader")
     page.get_by_role("region", name="Brokers").get_by_role("link").click()
     fill(page, {"Search settings": "ssl.key.password"})

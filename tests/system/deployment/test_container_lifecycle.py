@@ -49,7 +49,7 @@ def test_node_formats_once_keeps_its_records_and_hides_provided_values(tmp_path,
         node.wait_for()
         assert read(node.address("HOST"), 1) == [b"first"]
     assert node.log.count("formatted empty storage") == 1
-    assert "variables=KAFKA_HEAP_OPTS,KAFKA_JMX_PORT\n" in node.log
+    assert "variables=KAFKA_HEAP_OPTS,KAFKA_JMX_PORT help=" in node.log
     assert "s3cret" not in node.log
 
     node.environment["CLUSTER_ID"] = "4L6g3nShT-eMCtK--X86sw"
