@@ -98,7 +98,7 @@ def test_tables_are_written_while_one_hangs_and_two_topics_never_share_one(tmp_p
         options = process.KeeperOptions(bootstrap, str(tmp_path), "", "kafka", 200, "", False)
         async with connected(parse_addresses(bootstrap), ClientIdentity("test", "1"), timeout_s=60) as admin:
             keeper = asyncio.create_task(process.Keeper(options, admin, pool).run(assignment))
-            await until(lambda: {"topic": "shop.Orders", "may_differ": False} in reports)
+            await until(lambda: {"topic": "shop.Orders", "may_differ": False, "is_undecoded": False} in reports)
             await until(lambda: any("hung" in report.get("waits_s", ()) for report in reports))
             assignment.tables = {"other": table("orders")}
             await until(lambda: any("set odradek.iceberg.table" in report.get("error", "") for report in reports))

@@ -145,7 +145,7 @@ class Upkeep:
         )
         self._healer = Healer(healing_parts, scrub_state, self.cleaner.retry)
         self.flush_watch = FlushWatch(logs, node.clock)
-        node.problems = partial(
+        replica_problems = partial(
             problems_of,
             node.settings,
             logs.directories,
@@ -155,6 +155,7 @@ class Upkeep:
             reachability=self.reachability,
             flushes=self.flush_watch,
         )
+        node.problems = lambda: [*replica_problems(), *(() if node.tables is None else node.tables.problems())]
 
     async def restore_findings(self) -> None:
         """Block the ranges that an earlier run found corrupt, before anything reads them."""

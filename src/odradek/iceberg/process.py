@@ -142,7 +142,7 @@ class Keeper:
             _report({"topic": topic, "error": _reason(error)[:500]})
         else:
             self._failed.discard(topic)
-            _report({"topic": topic, "may_differ": keeping.may_differ})
+            _report({"topic": topic, "may_differ": keeping.may_differ, "is_undecoded": keeping.is_undecoded})
             if count:
                 log.info("added records to a table", extra={"topic": topic, "records": count})
             # One node maintains each table, so that no work is done twice.

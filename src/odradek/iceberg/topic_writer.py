@@ -33,6 +33,7 @@ from odradek.iceberg.event_columns import drop_columns, follow_types
 from odradek.iceberg.keyed_records import KeyedRecords
 from odradek.iceberg.registered_values import RegisteredValues
 from odradek.iceberg.table_history import TableHistory
+from odradek.iceberg.undecoded_values import UNDECODED_HELP, UNDECODED_PROPERTY, UNDECODED_WARNING, has_schema_ids
 from odradek.tables.copy_audit import EXACT_PROPERTY, TAG, VERSIONS_PROPERTY, WARNING_PROPERTY, CopyAudit
 from odradek.tables.iceberg_table import DECODES_KEYS_PROPERTY, IcebergTable, TableOwner, with_storable_timestamps
 from odradek.tables.layout import Form, Layout, misfits_text
@@ -113,7 +114,12 @@ class TopicKeeping:
 
     @property
     def may_differ(self) -> bool:
-        return any(self._properties.get(name) for name in (WARNING_PROPERTY, *MISSED_PROPERTIES))
+        return self.is_undecoded or any(self._properties.get(name) for name in (WARNING_PROPERTY, *MISSED_PROPERTIES))
+
+    @property
+    def is_undecoded(self) -> bool:
+        """Whether a keyed table has bytes instead of rows. A table without keys may be meant as an archive of the bytes."""
+        return self._table.is_keyed and bool(self._properties.get(UNDECODED_PROPERTY))
 
     @property
     def _properties(self) -> Mapping[str, str]:
@@ -221,6 +227,8 @@ class TopicKeeping:
             raw = keyed.records
             tables = [raw, raw.filter(raw.column("value").is_valid())]
             self._report({})
+        # The warning of a table that has been dropped does not apply to its successor.
+        self._table.defaults.pop(UNDECODED_PROPERTY, None)
         layout = self._layout(tables) if keyed is None else self._followed(self._layout(tables), keyed)
         if self._values is not None:
             rows = self._values.arranged(self._topic, layout, raw, may_grow=True, misfits=misfits)
@@ -228,6 +236,7 @@ class TopicKeeping:
             raise OdradekError("column types from schemas need a registry: set odradek.iceberg.registry")
         else:
             rows = layout.arranged(raw, may_grow=True, misfits=misfits)
+            self._warn_of_undecoded(raw, layout)
         self._report({})
         if keyed is not None:
             rows = rows.append_column(KEY_ID, keyed.key_ids)
@@ -248,6 +257,16 @@ class TopicKeeping:
                 },
             )
         self._report({"topic": self._topic, "misfits": misfits.total(), "unapplied": self._warn_of_unapplied(keyed) if keyed else 0})
+
+    def _warn_of_undecoded(self, raw: pa.Table, layout: Layout) -> None:
+        """Call this before the commit, so that no table has such values without the warning. In a struct column, they are misfits."""
+        if UNDECODED_PROPERTY in self._table.properties or pa.types.is_struct(layout.value) or not has_schema_ids(raw):
+            return
+        if self._table.table is None:
+            self._table.defaults[UNDECODED_PROPERTY] = UNDECODED_WARNING
+        else:
+            self._table.set_properties({UNDECODED_PROPERTY: UNDECODED_WARNING})
+        log.warning("a table stores registry-encoded values as bytes", extra={"topic": self._topic, "help": UNDECODED_HELP})
 
     def _keyed(self, raw: pa.Table) -> KeyedRecords:
         keys = None

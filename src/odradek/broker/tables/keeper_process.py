@@ -14,7 +14,7 @@ import logging
 import os
 import subprocess
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import suppress
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Final, final
@@ -38,6 +38,7 @@ from odradek.config.broker.own_settings import (
 from odradek.config.settings import Settings
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import MetadataImage
+from odradek.protocol.node_problems import Problem
 from odradek.protocol.tracing import STALLED_TABLES_MAX
 
 if TYPE_CHECKING:
@@ -115,6 +116,16 @@ class KeeperProcess:
         reason = self._disabled_reason
         stalled = dict.fromkeys(self._wanted, reason) if reason else self._progress.stalled(self._wanted, time.monotonic())
         return json.dumps({topic: redacted_text(stalled[topic]) for topic in sorted(filter(is_visible, stalled))[:STALLED_TABLES_MAX]})
+
+    def problems(self) -> Iterator[Problem]:
+        """The texts name no topic, because their reader may not describe topics."""
+        if count := sum(self._progress.is_undecoded.get(topic, False) for topic in self._wanted):
+            yield Problem(
+                f"keyed Iceberg tables of broker {self._node_id} that have undecoded Avro, Protobuf or JSON Schema values: {count}",
+                f"set {ICEBERG_REGISTRY.name} on every broker, and drop the tables that have the property odradek.warning.undecoded "
+                "while their topics still have all records",
+                is_early_warning=True,
+            )
 
     async def families(self) -> AsyncIterator[Family]:
         """A metrics source."""

@@ -18,6 +18,8 @@ class TableProgress:
         self.misfits: Counter[str] = Counter()
         self.unapplied: Counter[str] = Counter()
         self.may_differ: dict[str, bool] = {}
+        # Whether a keyed table has registry-encoded values as bytes.
+        self.is_undecoded: dict[str, bool] = {}
         self._reported_s: float | None = None
         self._failures: dict[str, tuple[float, str]] = {}
         self._started_s = 0.0
@@ -48,6 +50,8 @@ class TableProgress:
             self.unapplied[topic] += report.get("unapplied", 0)
             if "may_differ" in report:
                 self.may_differ[topic] = report["may_differ"]
+            if "is_undecoded" in report:
+                self.is_undecoded[topic] = report["is_undecoded"]
 
     def on_failure(self, topics: Collection[str], reason: str, now_s: float) -> None:
         for topic in topics:
@@ -61,6 +65,7 @@ class TableProgress:
         for topic in {*self._failures, *self.misfits}.difference(topics):
             self._failures.pop(topic, None)
             self.may_differ.pop(topic, None)
+            self.is_undecoded.pop(topic, None)
             del self.misfits[topic], self.unapplied[topic]
 
     def stalled(self, topics: Collection[str], now_s: float) -> dict[str, str]:

@@ -1,0 +1,36 @@
+"""Recognizes values in the schema registry's wire format, which a node without a registry stores as bytes."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+import pyarrow as pa
+
+from odradek.records.record import Header
+from odradek.serde.frame import find_frame
+
+UNDECODED_PROPERTY: Final = "odradek.warning.undecoded"
+UNDECODED_HELP: Final = (
+    "set odradek.iceberg.registry on every broker, and drop the table while the log still has all records; "
+    f"to keep the bytes, set the table property {UNDECODED_PROPERTY} to an empty string"
+)
+UNDECODED_WARNING: Final = f"The values have schema ids, but were stored as bytes by a node without a schema registry: {UNDECODED_HELP}."
+# The number of values that are checked in each commit.
+SAMPLE_VALUES_MAX: Final = 100
+_LONG_SIZE: Final = 8
+
+
+def has_schema_ids(records: pa.Table) -> bool:
+    """Whether most of the first values name a schema. `records` has the raw columns."""
+    present = records.select(["value", "headers"]).filter(records["value"].is_valid())
+    sample = present.slice(0, SAMPLE_VALUES_MAX).to_pylist()
+    found = [_has_schema_id(row["value"], [Header(one["key"], one["value"]) for one in row["headers"] or ()]) for row in sample]
+    # Kafka's LongSerializer also writes a leading zero.
+    are_longs = all(len(row["value"]) == _LONG_SIZE and row["value"][0] == 0 for row in sample)
+    return 2 * sum(found) > len(sample) and not are_longs
+
+
+def _has_schema_id(value: bytes, headers: Sequence[Header]) -> bool:
+    frame = find_frame(value, headers, is_key=False)
+    return frame is not None and frame.schema_id != 0
