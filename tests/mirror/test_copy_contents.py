@@ -40,6 +40,29 @@ def test_deleted_copy_shows_as_lag_and_is_copied_again(link, caplog, fields, ref
     assert len(logged(caplog, "a copy was deleted")) == 1
 
 
+@pytest.mark.parametrize("is_source_lost", [False, True])
+def test_status_with_another_replication_policy_names_the_copy(link, is_source_lost):
+    write(link.source, link.topic, "a")
+    link.copy(1)
+
+    link.settings["replication.policy.class"] = "DefaultReplicationPolicy"
+
+    (problem,) = link.status(is_source_lost=is_source_lost)[link.topic]["problems"]
+    assert f"another replication policy, and its copy is {link.topic}, not {link.aliases[0]}.{link.topic}" in problem
+    assert "deleted" not in problem
+
+
+def test_mirror_with_a_new_replication_policy_does_not_report_a_deletion(link, caplog):
+    write(link.source, link.topic, "a")
+    link.copy(1)
+
+    link.settings["replication.policy.class"] = "DefaultReplicationPolicy"
+
+    assert link.copy(1, f"{link.aliases[0]}.{link.topic}") == ["a"]
+    assert (len(logged(caplog, "replication policy has changed")), logged(caplog, "a copy was deleted")) == (1, [])
+    assert link.status()[link.topic]["problems"] == []
+
+
 def test_running_mirror_notices_a_deleted_copy_before_its_next_refresh(link):
     write(link.source, link.topic, "a", "b")
 

@@ -14,7 +14,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.connection.agreed_metadata import agreed_topics
 from odradek.client.errors import ClientError
-from odradek.mirror.copy_checks import Condition, CopyEnds, condition_of, first_foreign_offset
+from odradek.mirror.copy_checks import Condition, CopyEnds, condition_of, copies_under_other_names, first_foreign_offset
 from odradek.mirror.core.copy_state import CopyState
 from odradek.mirror.core.flow import Flow
 from odradek.mirror.core.origin import Origin
@@ -68,12 +68,10 @@ class CopyAudit:
                 described[partition] = progress._replace(copy=self._adopted(partition, progress, new_copy, ends.get(partition)))
             elif progress.copy.topic_id != new_copy.topic_id:
                 described[partition] = progress._replace(copy=progress.copy._replace(topic_id=new_copy.topic_id))
+        earlier_names = await copies_under_other_names(self._flow, self._target, {each: stored.progress[each] for each in deleted})
         for topic in sorted({partition.topic for partition in deleted}):
             await self._confirm(topic, topics.copy_ids)
-            log.warning(
-                "a copy was deleted; copying its topic again from the start",
-                extra={"flow": str(self._flow), "topic": topic, "help": "to stop copying a topic, exclude it"},
-            )
+            self._warn_of_new_copy(topic, earlier_names.get(topic))
         await stored.reset(deleted)
         await stored.store(described)
         return changed | deleted.keys()
@@ -128,6 +126,19 @@ class CopyAudit:
         """Those of the partitions whose copies are known to have records of another writer."""
         states = {partition: self._stored.progress[partition].copy for partition in partitions}
         return [each for each, state in states.items() if each in self._reported or (state and state.shared_from is not None)]
+
+    def _warn_of_new_copy(self, topic: str, earlier_name: str | None) -> None:
+        details = {"flow": str(self._flow), "topic": topic}
+        if earlier_name is None:
+            log.warning(
+                "a copy was deleted; copying its topic again from the start",
+                extra={**details, "help": "to stop copying a topic, exclude it"},
+            )
+        else:
+            log.warning(
+                "the replication policy has changed; copying a topic again from the start, under its new name",
+                extra={**details, "help": f"its earlier copy {earlier_name} is no longer updated"},
+            )
 
     def _adopted(self, partition: TopicPartition, progress: Progress, new_copy: CopyState, ends: CopyEnds | None) -> CopyState:
         """The first state of a copy. What MirrorMaker 2 or an earlier release has left in it counts as the flow's own."""

@@ -79,6 +79,15 @@ async def condition_of(
     return Condition.INTACT if is_intact else Condition.DELETED
 
 
+async def copies_under_other_names(flow: Flow, target: AdminClient, missing: Mapping[TopicPartition, Progress]) -> dict[str, str]:
+    """Find the copies that only seem deleted, because another replication policy named them. By source topic. Raises ClientError."""
+    topics = {progress.copy.topic_id: each.topic for each, progress in missing.items() if progress.copy and progress.copy.topic_id}
+    described = (await target.describe_topics(None)).topics if topics else {}
+    names = {topics[copy_id]: name for name, topic in described.items() if (copy_id := topic_id_of(topic)) and copy_id in topics}
+    # A broker with stale metadata may still report a deleted copy.
+    return {topic: name for topic, name in names.items() if name != flow.naming.in_target(topic)}
+
+
 async def has_last_copy(
     source: AdminClient | None, original: TopicPartition, target: AdminClient, copy: TopicPartition, offsets: CopiedOffsets
 ) -> bool:

@@ -19,7 +19,7 @@ from odradek.client.consumer.partition_reader import PartitionReader
 from odradek.client.errors import ClientError, ConnectionLost, NoBrokersAvailable
 from odradek.client.history.checking import check_positions
 from odradek.client.history.core.divergence import LogDiverged
-from odradek.mirror.copy_checks import Condition, CopyEnds, StoredCopies, first_foreign_offset
+from odradek.mirror.copy_checks import Condition, CopyEnds, StoredCopies, copies_under_other_names, first_foreign_offset
 from odradek.mirror.core.copy_state import CopyState
 from odradek.mirror.core.flow import Flow
 from odradek.mirror.core.origin import Origin
@@ -186,8 +186,8 @@ async def _copy_problems(
     flow: Flow, target: AdminClient, copies: StoredCopies, origins: Mapping[TopicPartition, Origin] | None
 ) -> dict[str, list[str]]:
     problems: defaultdict[str, list[str]] = defaultdict(list)
-    for topic in sorted({partition.topic for partition, condition in copies.conditions.items() if condition is Condition.DELETED}):
-        problems[topic].append("its copy was deleted; a running mirror copies it again from the start")
+    for topic, reason in (await _missing_copies(flow, target, copies)).items():
+        problems[topic].append(reason)
     for partition, ends in sorted(copies.ends.items()):
         if copies.conditions.get(partition) is Condition.TRUNCATED:
             problems[partition.topic].append(f"{flow.copy_of(partition)} has lost its last records; a running mirror copies them again")
@@ -198,6 +198,23 @@ async def _copy_problems(
     for name, found in settings.items():
         if TIMESTAMP_TYPE in found and found[TIMESTAMP_TYPE].value == "LogAppendTime":
             problems[names[name]].append(REPLACES_TIMESTAMPS)
+    return problems
+
+
+async def _missing_copies(flow: Flow, target: AdminClient, copies: StoredCopies) -> dict[str, str]:
+    """Why a topic's progress does not describe the copy that the flow names."""
+    missing = {each: copies.progress[each] for each, condition in copies.conditions.items() if condition is Condition.DELETED}
+    names = await copies_under_other_names(flow, target, missing)
+    problems = {}
+    for (topic, _), progress in sorted(missing.items()):
+        if topic in names:
+            problems[topic] = (
+                f"the mirror last ran with another replication policy, and its copy is {names[topic]}, not {flow.naming.in_target(topic)}; "
+                "pass the same file or --set options as to `odradek mirror run`"
+            )
+        else:
+            doubt = "" if progress.copy and progress.copy.topic_id else ", unless the mirror ran with another replication policy"
+            problems[topic] = f"its copy was deleted{doubt}; a running mirror copies it again from the start"
     return problems
 
 
