@@ -66,6 +66,7 @@ def test_the_command_prints_a_table_and_a_view(shop, definition):
     shop.create(described(shop.name, "Order Lines", status=TableStatus.SNAPSHOTTING))
     code, flink, warning = definition(f'{shop.name}."Order Lines"', "--for", "flink")
     assert (code, "is not complete yet" in warning) == (0, True)
+    assert "reads a renamed column as NULL" in warning
     assert "CREATE TEMPORARY VIEW `Order Lines`" in flink
     assert "'properties.isolation.level' = 'read_committed'" in flink
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 import sys
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from odradek.cli.common.chosen_cluster import add_bootstrap_arguments
 from odradek.cli.common.context_services import ContextServices
@@ -13,6 +13,12 @@ from odradek.cli.sql.shell import SERVER_DEFAULT, chosen_server, remote_connecti
 
 if TYPE_CHECKING:
     from odradek.changes.record_layout import RecordLayout
+
+# The definition has this in its comments, but it usually goes to a file.
+FLINK_MIGRATIONS: Final = (
+    "a Flink job reads a renamed column as NULL, and misreads a decimal or a timestamp with another scale, without an error; "
+    "after such a migration, print the definition again and restart the job without its state"
+)
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -49,6 +55,8 @@ def run(options: argparse.Namespace) -> int:
     text = flink_definition(layout, access, options.name or layout.name) if options.engine == "flink" else spark_definition(layout, access)
     for warning in warnings:
         print(f"warning: {warning}", file=sys.stderr)
+    if options.engine == "flink":
+        print(f"note: {FLINK_MIGRATIONS}", file=sys.stderr)
     print(text, end="")
     return ExitCode.DONE
 
