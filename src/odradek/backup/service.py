@@ -45,7 +45,7 @@ class BackupService:
         self._store_problem = ""
         # Why this service does not write although nothing is wrong, or an empty string.
         self.waits_because = ""
-        # Set once the first attempt to claim the lease has ended without an error that ends the service.
+        # Set once the service has claimed the lease, or waits although nothing is wrong.
         self.has_started = asyncio.Event()
 
     @property
@@ -82,7 +82,6 @@ class BackupService:
                 except CLUSTER_ERRORS as error:
                     _raise_if_lasting(error)
                     self._problem = reason_of(error)
-                self.has_started.set()
                 await asyncio.sleep(CLAIM_INTERVAL_S)
         finally:
             logging_problems.cancel()
@@ -154,6 +153,7 @@ class BackupService:
         if reason != self.waits_because:
             log.info("the backup is waiting", extra={"reason": reason})
         self.waits_because = reason
+        self.has_started.set()
 
     async def _log_problems(self) -> None:
         had_problem = is_logged = False

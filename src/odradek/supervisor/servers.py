@@ -143,7 +143,7 @@ class ServerBeside:
 
 
 class BackupProcess(NamedTuple):
-    """The backup service. Nothing waits for its start, and it stops last, so that its last point has what the servers wrote."""
+    """The backup service. Only its ready line waits for its start. It stops last, so that its last point has what the servers wrote."""
 
     process: ServerBeside
     ready_line: str
@@ -162,6 +162,7 @@ class Companions:
         # Set from the start until every server is ready.
         self._announcement: Announcement | None = None
         self._announced_late: set[ServerKind] = set()
+        self._is_backup_announced = False
 
     def start(self, bootstrap: str, announcement: Announcement) -> None:
         self._bootstrap = bootstrap
@@ -182,6 +183,7 @@ class Companions:
         for server in self._processes:
             server.look_after(now_ms)
         self._announce()
+        self._announce_backup()
         return not (self._folder and self._folder.has_failed)
 
     def _announce(self) -> None:
@@ -199,10 +201,15 @@ class Companions:
         if any(server.report is None for server in self._servers):
             return
         self._announcement = None
-        if self._backup is not None:
-            print_line(self._backup.ready_line)
         if self._folder is not None:
             self._folder.start(self._bootstrap)
+
+    def _announce_backup(self) -> None:
+        """The service reports once it has accepted its location. Its line follows those of the servers."""
+        if self._backup is None or self._backup.process.report is None or self._announcement is not None or self._is_backup_announced:
+            return
+        self._is_backup_announced = True
+        print_line(self._backup.ready_line)
 
     def stop(self) -> None:
         if self._folder is not None:

@@ -160,8 +160,10 @@ def test_unmounted_folder_is_not_replaced_until_the_backup_is_forgotten(tmp_path
         wait_for_output(east.process, "mount its volume")
         wait_for_status(east, "has stopped")
         assert list(bucket.iterdir()) == []
+        assert "backs up to" not in east.process.output()
         east.run("backup", "forget", "bucket", "--force", "--yes")
         wait_for_points()
+        wait_for_output(east.process, f"Odradek backs up to file://{bucket}")
 
 
 def test_two_clusters_and_two_histories_share_a_bucket_without_overwriting(tmp_path):
@@ -196,6 +198,7 @@ def test_rehearsal_with_the_usual_options_neither_writes_nor_reports_a_backup(tm
 
         wait_until(lambda: copy.process.output().count("give it its own URL") >= 3, "three starts of the service")
         assert "the backup is written" not in copy.process.output()
+        assert "backs up to" not in copy.process.output()
         assert "file://" not in run_line("odradek status --context copy -o json").out
         assert len(list(tmp_path.glob("bucket/*"))) == 1
 
@@ -228,6 +231,7 @@ def test_wrong_bucket_is_reported_and_the_cluster_keeps_serving(tmp_path, monkey
         wait_for_output(east.process, "the bucket does not exist")
         produce(east, "served")
         wait_for_status(east, "is failing")
+        assert "backs up to" not in east.process.output()
         assert "the bucket does not exist" in run_line("odradek backup run s3://missing --context east").err
 
         east.ports["service"] = free_port()

@@ -15,6 +15,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -46,6 +47,7 @@ THREADS: Final = 10
 INTERVAL_MS_MIN: Final = 100
 CONNECT_TIMEOUT_S: Final = 10.0
 LAST_POINT_TIMEOUT_S: Final = 3.0
+FIRST_POINT_CHECK_S: Final = 0.5
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -93,27 +95,29 @@ async def _back_up(options: argparse.Namespace, settings: Settings, report: Call
     async with NodePool(parse_addresses(options.bootstrap), identity, connector=connector_of(options)) as pool:
         if report is None:
             await pool.to_any(CONNECT_TIMEOUT_S)
-        await _check_store(settings, may_exit=report is None)
+        is_store_usable = await _check_store(settings, may_exit=report is None)
         service = BackupService(settings, Requester(pool), random.SystemRandom())
         endpoint = None if options.metrics_port is None else MetricsEndpoint(options.metrics_port)
         if endpoint is not None:
             probes = {"/livez": lambda: None, "/readyz": lambda: service.problem or None}
             await endpoint.open(asyncio.get_running_loop(), [at_hand(lambda: families(service))], probes)
         served = "" if endpoint is None else f"   metrics: {endpoint.url}"
+        ready_line = f"Odradek backs up to {settings.url}{served}   stop: Ctrl-C"
+        on_ready = partial(print_line, ready_line) if report is None else partial(report, settings.url)
         try:
-            if report is None:
-                await _run_until_stopped(service, lambda: print_line(f"Odradek backs up to {settings.url}{served}   stop: Ctrl-C"))
-            else:
-                await _run_until_stopped(service, lambda: report(settings.url))
+            await _run_until_stopped(service, on_ready, is_store_usable=is_store_usable)
         finally:
             if endpoint is not None:
                 endpoint.close()
 
 
-async def _check_store(settings: Settings, *, may_exit: bool) -> None:
-    """Report a wrong bucket or credential now, also on a machine that will wait for the lease. The service checks a folder."""
+async def _check_store(settings: Settings, *, may_exit: bool) -> bool:
+    """Report a wrong bucket or credential now, also on a machine that will wait for the lease, and return False for it.
+
+    The service checks a folder.
+    """
     if folder_of(settings.url) is not None:
-        return
+        return True
     try:
         await asyncio.get_running_loop().run_in_executor(settings.threads, lambda: next(settings.bucket.objects(), None))
     except StoreError as error:
@@ -123,15 +127,17 @@ async def _check_store(settings: Settings, *, may_exit: bool) -> None:
             "the backup cannot use its bucket, and keeps retrying",
             extra={"reason": str(error), "help": "correct the cause; new environment variables need a restart"},
         )
+        return False
+    return True
 
 
-async def _run_until_stopped(service: BackupService, on_ready: Callable[[], None]) -> None:
+async def _run_until_stopped(service: BackupService, on_ready: Callable[[], None], *, is_store_usable: bool) -> None:
     is_stopped = asyncio.Event()
     for number in (signal.SIGINT, signal.SIGTERM):
         asyncio.get_running_loop().add_signal_handler(number, is_stopped.set)
     running = asyncio.create_task(service.run())
     stopping = asyncio.create_task(_store_last_point(service, is_stopped))
-    announcing = asyncio.create_task(_announce(service, on_ready))
+    announcing = asyncio.create_task(_announce(service, on_ready, is_store_usable=is_store_usable))
     with periodic_collection():
         await asyncio.wait([running, stopping], return_when=asyncio.FIRST_COMPLETED)
     announcing.cancel()
@@ -141,8 +147,11 @@ async def _run_until_stopped(service: BackupService, on_ready: Callable[[], None
         await running
 
 
-async def _announce(service: BackupService, on_ready: Callable[[], None]) -> None:
+async def _announce(service: BackupService, on_ready: Callable[[], None], *, is_store_usable: bool) -> None:
+    """After a store has failed its check, only a point proves that it works."""
     await service.has_started.wait()
+    while not is_store_usable and service.point_ms is None:
+        await asyncio.sleep(FIRST_POINT_CHECK_S)
     on_ready()
 
 
