@@ -71,6 +71,29 @@ def test_removing_the_dead_replica_releases_the_tombstone():
     run(scenario)
 
 
+@pytest.mark.parametrize("has_returned", [True, False], ids=["returned", "removed"])
+def test_warning_ends_before_the_next_query_of_the_replicas(monkeypatch, has_returned):
+    async def no_query(*_):
+        await asyncio.Event().wait()
+
+    async def scenario(cluster, machine):
+        await cluster.start(configs=CONFIGS)
+        await delete_key_during_outage(cluster)
+        assert await warnings_of(cluster, 1) == [WARNING]
+        monkeypatch.setattr("odradek.broker.logs.cleaner_peers.CleanerPeers._query", no_query)
+
+        if has_returned:
+            await end_outage(cluster)
+        else:
+            async with machine.admin() as admin:
+                (await admin.reassign_replicas({PARTITION: [1, 2]})).all()
+        await asyncio.sleep(5)
+
+        assert await warnings_of(cluster, 1) == []
+
+    run(scenario)
+
+
 def test_tombstone_waits_for_an_in_sync_replica_that_does_not_compact():
     """A new replica could copy the record from that replica, and the rest of the log from another leader."""
 

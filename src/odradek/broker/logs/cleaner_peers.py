@@ -49,6 +49,8 @@ class _LogState:
     withheld_count: int = 0
     # The replicas that hold those back and will not catch up in the normal course of compaction.
     stalled_replicas: list[int] = field(default_factory=list)
+    # The ISR when those were noted.
+    isr: Sequence[int] = ()
 
 
 @final
@@ -113,7 +115,7 @@ class CleanerPeers:
         """The number of expired tombstones and markers that are kept for each stalled replica, by broker id and topic."""
         found: dict[int, dict[str, int]] = {}
         for held, state in self._states.items():
-            for replica in state.stalled_replicas if state.withheld_count else ():
+            for replica in self._still_stalled(held, state) if state.withheld_count else ():
                 counts = found.setdefault(replica, {})
                 topic = held.topic_partition.topic
                 counts[topic] = counts.get(topic, 0) + state.withheld_count
@@ -126,7 +128,7 @@ class CleanerPeers:
             kept = f"{sum(counts.values()):,} expired tombstones and transaction markers"
             yield Problem(
                 f"{broker} keeps {kept} until broker {replica} has compacted {_topics_text(counts, is_visible)}",
-                f"they take disk space, and deleted keys are not erased. Start broker {replica} and check its log cleaner, "
+                f"they take disk space, and deleted keys are not erased. {self._remedy(replica)}, "
                 f"or move its replicas to a spare broker with `odradek broker drain {replica}`",
                 is_early_warning=True,
             )
@@ -137,13 +139,27 @@ class CleanerPeers:
                 is_early_warning=True,
             )
 
+    def _still_stalled(self, held: Log, state: _LogState) -> list[int]:
+        """The replicas are queried once per backoff. One may have joined the ISR since, as after every start, or have been removed."""
+        partition = self._partition_of(held)
+        if partition is None or partition.registration is None:
+            return []
+        joined = set(partition.registration.isr).difference(state.isr)
+        return [replica for replica in state.stalled_replicas if replica in partition.registration.replicas and replica not in joined]
+
+    def _remedy(self, replica: int) -> str:
+        broker = self._metadata.image.cluster.brokers.get(replica)
+        if broker is None or broker.is_fenced:
+            return f"Start broker {replica} and check its log cleaner"
+        return f"Check that broker {replica} catches up and that its log cleaner runs"
+
     def _assess(self, partition: Partition, state: _LogState, reports: _Reports) -> RemovalBounds:
         """Return the bounds that the reports allow, and note the stalled replicas."""
         registration, held = partition.registration, partition.log
         assert registration is not None
         if state.superseding_offset is None:
             state.superseding_offset = self._furthest_offset(partition, reports)
-        state.stalled_replicas = []
+        state.stalled_replicas, state.isr = [], registration.isr
         clean_offsets = {}
         for replica in self._peers_of(partition):
             report = reports.get(replica, NoProgress.UNAVAILABLE)
