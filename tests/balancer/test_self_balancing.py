@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from odradek.balancer.load import Disk, Load
+from odradek.balancer.self_balancing import Actions
 from odradek.config.broker.own_settings import OWN_SETTINGS
 from tests.balancer.controller_model import POLICY, Model, partition, spread
 from tests.balancer.long_run import WORKLOADS, moves_per_hour
@@ -54,6 +55,14 @@ def test_lost_broker_is_rebuilt_only_after_the_timeout_and_gets_its_share_when_i
     model.unfence(4)
     model.run(10)
     assert set(model.counts().values()) == {9}
+
+
+def test_brokers_that_restart_are_no_obstacle():
+    model = Model((1,), spread((1,), 3, 1))
+    model.fence(1)
+    model.fail_over()
+
+    assert [model.step() for _ in range(3)] == [Actions()] * 3
 
 
 def test_nothing_moves_while_too_many_brokers_are_down_until_one_is_unregistered():

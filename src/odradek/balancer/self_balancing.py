@@ -47,6 +47,8 @@ COOLDOWN_INTERVALS: Final = 120
 BACKOFF_INTERVALS: Final = 10
 # A move is stalled when its new replica has kept the same size for this long, and for at least the broker timeout.
 STALL_INTERVALS: Final = 30
+# Brokers that have been down for less than this, and less than the broker timeout, may be restarting and need no operator.
+RESTART_MS: Final = 60_000
 
 
 @final
@@ -157,7 +159,9 @@ class SelfBalancer:
         missing = [one for one in self._down_since_ms if one in registered and one in cluster.holders]
         total = len(cluster.brokers.live) + len(missing)
         if 100 * len(missing) > policy.down_percentage_max * total:
-            return Actions(obstacle=f"{len(missing)} of {total} brokers are down")
+            down_ms = now_ms - min(self._down_since_ms[one] for one in missing)
+            may_be_restarting = down_ms < min(RESTART_MS, policy.broker_timeout_ms)
+            return Actions(obstacle=None if may_be_restarting else f"{len(missing)} of {total} brokers are down")
         gone = {
             one: f"broker {one} is down" if one in registered else f"broker {one} was removed"
             for one, since_ms in sorted(self._down_since_ms.items())
