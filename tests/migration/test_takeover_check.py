@@ -5,6 +5,7 @@ import json
 import pytest
 
 from odradek.base.identifiers import Uuid
+from odradek.cli.node.location import LOCATION_FILE
 from odradek.config.resource_type import ResourceType
 from odradek.metadata.record_codec import encode_metadata_records
 from odradek.migration.cluster_metadata import MIGRATED_METADATA_VERSION, convert_cluster, feature_records
@@ -18,6 +19,7 @@ from odradek.protocol.internal_records.metadata import (
 )
 from odradek.raft.snapshot_files import SnapshotId, encode_snapshot, write_snapshot
 from odradek.storage.files.filesystem import RealFileSystem
+from odradek.storage.recovery.closed_logs import CLOSED_LOGS
 from tests.cli.node.test_storage import CLUSTER_ID, properties_file
 from tests.migration.recorded import SEGMENT, recorded
 from tests.migration.test_record_conversion import new_batch, old_messages
@@ -94,6 +96,17 @@ def test_batches_that_the_default_skips_are_read_on_request(data):
 
     assert "--check-all-batches" in checked()["notices"][0]
     assert "cannot serve: orders-0" in checked("--check-all-batches")["problems"][0]
+
+
+@pytest.mark.parametrize("name", [CLOSED_LOGS, LOCATION_FILE])
+def test_directory_that_odradek_has_served_has_no_notice_of_skipped_batches(data, name):
+    write_log(data, "orders-0", new_batch(0, 0) + new_batch(1, 0))
+    (data / "orders-0/leader-epoch-checkpoint").write_text("0\n1\n0 0\n")
+    (data / name).touch()
+
+    assert checked()["notices"] == []
+    write_log(data, "orders-1", old_messages([0]))
+    assert "cannot serve: orders-1" in checked()["problems"][0]
 
 
 @pytest.mark.parametrize(

@@ -28,6 +28,8 @@ class FormatCheck:
     """Counts over all directories of a run. `unread_bytes` is what sampling skips, and `damaged` names the invalid headers."""
 
     reads_all: bool = False
+    # False once Odradek has served the logs. Skipped batches then deserve no notice, because it never writes an old format.
+    is_takeover: bool = True
     show_progress: Callable[[str], None] = lambda text: None
     batch_count: int = 0
     unread_bytes: int = 0
@@ -81,7 +83,7 @@ class FormatCheck:
         notices = []
         if self.reads_all:
             notices.append(f"the message format check read the headers of {self.batch_count:,} batches")
-        if self.unread_bytes:
+        if self.unread_bytes and self.is_takeover:
             notices.append(
                 f"the message format check read only the first batch of each segment, and not the other {self.unread_bytes:,} bytes; "
                 "if message.format.version was ever lowered below 0.11, repeat the command with --check-all-batches"

@@ -6,8 +6,10 @@ A port or a directory that a running node uses counts as a reason. So does store
 from __future__ import annotations
 
 import json
+import os
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Final
 
 from odradek.base.clock import SystemClock
@@ -16,12 +18,13 @@ from odradek.base.identifiers import uuid_to_text
 from odradek.broker.authentication.start_problems import security_problems
 from odradek.broker.formatting import inspect_directories
 from odradek.cli.node.cluster_check import cluster_problems
+from odradek.cli.node.location import LOCATION_FILE
 from odradek.cli.node.run import refuse_ports_in_use
 from odradek.cli.output.status_line import status_line
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.config.broker.listeners import advertised_listeners, listeners
 from odradek.config.broker.node_settings import NODE_ID, PROCESS_ROLES
-from odradek.config.broker.precedence import metadata_log_directory
+from odradek.config.broker.precedence import log_directories, metadata_log_directory
 from odradek.config.broker.settings_file import SettingProblems, load_broker_settings, without_effect
 from odradek.config.properties_file import PropertiesFile
 from odradek.config.settings import Settings
@@ -31,6 +34,7 @@ from odradek.migration.kraft_check import check_stored_logs, check_stored_metada
 from odradek.storage.directories.meta_properties import MetaProperties, read_meta_properties
 from odradek.storage.directories.metadata_location import check_metadata_location
 from odradek.storage.files.filesystem import FileSystem, RealFileSystem
+from odradek.storage.recovery.closed_logs import CLOSED_LOGS
 
 LABEL_WIDTH: Final = 15
 
@@ -88,7 +92,8 @@ def check(
         except (OdradekError, OSError) as error:
             report.problems.append(str(error))
     status = status_line()
-    check_stored_logs(settings, filesystem, FormatCheck(reads_all=reads_all_batches, show_progress=status.show), report.stored)
+    formats = FormatCheck(reads_all=reads_all_batches, is_takeover=not _has_served(settings), show_progress=status.show)
+    check_stored_logs(settings, filesystem, formats, report.stored)
     status.clear()
     check_stored_metadata(settings, filesystem, SystemClock(), report.stored)
     return report
@@ -98,6 +103,12 @@ def print_report(report: StartReport, *, as_json: bool) -> int:
     """Print the report. Returns a failure exit code if the node would not start."""
     print(json.dumps(_as_data(report)) if as_json else "\n".join(_lines(report)))
     return ExitCode.REFUSED if report.all_problems else ExitCode.DONE
+
+
+def _has_served(settings: Settings) -> bool:
+    """Whether Odradek has run on the node's directories. Earlier releases did not record their location."""
+    location = Path(metadata_log_directory(settings), LOCATION_FILE)
+    return any(map(os.path.exists, [location, *(Path(path, CLOSED_LOGS) for path in log_directories(settings))]))
 
 
 def _identity(filesystem: FileSystem, path: str) -> MetaProperties | None:
