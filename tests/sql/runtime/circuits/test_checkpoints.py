@@ -16,6 +16,7 @@ from odradek.sql.engines.maintenance.limits import Limits
 from odradek.sql.engines.maintenance.maintainer import Maintainer
 from odradek.sql.runtime.circuits import checkpoint_turns, view_checkpoint
 from odradek.sql.runtime.circuits.checkpoint_turns import CheckpointTurns
+from odradek.sql.runtime.circuits.publication import Publication
 from odradek.sql.runtime.circuits.view_records import RecordEncoder
 from odradek.sql.runtime.circuits.view_work import ViewWork
 from odradek.sql.runtime.running import circuit_runner
@@ -111,6 +112,20 @@ def test_clean_stop_keeps_the_rows_readable_and_recomputes_nothing(books, calls)
     assert books.refreshed("balance") == [(1, 1), (12, 12)]
     assert sorted(books.published("billed")) == [(1, 1), (1, 5), (2, 7)]
     assert not calls
+
+
+def test_saved_rows_do_not_rest_while_another_server_seems_to_publish_them(books, monkeypatch):
+    """A killed server stays elected until its session expires. A read of a resting view would wait for its whole catch-up."""
+    with blocked_jobs():
+        with books.stopped_server():
+            write(books, invoices={1: 5})
+            monkeypatch.setattr(Publication, "_has_other_publisher", lambda _: True)
+        view = books.runner("billed").member
+        wait_until(lambda: view.state is not None)
+        assert not view.may_rest
+        assert books.run("SELECT * FROM @billed") == [(1, 1)]
+    eventually(lambda: books.run("SELECT * FROM @billed"), [(1, 5)])
+    assert view.may_rest
 
 
 def test_kill_continues_from_the_last_checkpoint_but_shows_no_rows_from_before_the_topic(books, calls, monkeypatch):

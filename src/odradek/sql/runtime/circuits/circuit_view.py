@@ -83,6 +83,8 @@ class CircuitView(Member):
         self.is_open = False
         self.reopened: Reopened | None = None
         self.is_saving = False
+        # Whether this process has computed any of its rows, instead of only loading them.
+        self._has_computed = False
         # It grows whenever its checkpoint becomes outdated.
         self.revision = 0
         # It is called after the removal of the view, once the view is no longer busy.
@@ -201,8 +203,11 @@ class CircuitView(Member):
 
     @property
     def may_rest(self) -> bool:
-        """Any server may have to check the result of a pending replacement."""
-        return self.state is not None and self.phase == "LIVE" and self.is_published_elsewhere()
+        """Any server may have to check the result of a pending replacement.
+
+        After a restart, the view first catches up. A read would wait for a resting view instead of getting its saved rows.
+        """
+        return self._has_computed and self.state is not None and self.phase == "LIVE" and self.is_published_elsewhere()
 
     @property
     def has_rested(self) -> bool:
@@ -290,6 +295,7 @@ class CircuitView(Member):
             self.changed_ms = frame.now_ms
         self.set_rows(computed.snapshot, tuple(dict.fromkeys([*inherited, *own])))
         self.inputs, self.failure, self.needs_rows = inputs, None, False
+        self._has_computed = True
         self.revision += 1
         self.enter(frame)
 
