@@ -63,9 +63,9 @@ class LogDirectory:
 
     __slots__ = (
         "_filesystem",
+        "_has_shortage",
         "_has_written_since",
         "_lock",
-        "_shortage",
         "_shortage_ms",
         "_writing",
         "_written",
@@ -91,8 +91,9 @@ class LogDirectory:
         self.path = path
         self.meta = meta
         self.failure: OSError | None = None
-        # The out-of-space error, the time of its latest occurrence, and whether a write has succeeded since.
-        self._shortage: OSError | None = None
+        # Whether the disk is out of space, the time of the latest error, and whether a write has succeeded since.
+        # The error itself is not kept: its traceback would keep the segment open, so deleting the segment would free no space.
+        self._has_shortage = False
         self._shortage_ms = 0
         self._has_written_since = False
         # False once something prevents the directory from being marked clean at shutdown.
@@ -132,8 +133,8 @@ class LogDirectory:
         self.write_failures.note(now_ms)
         self._shortage_ms = now_ms
         self._has_written_since = False
-        if self._shortage is None:
-            self._shortage = error
+        if not self._has_shortage:
+            self._has_shortage = True
             log.error(
                 "log directory is out of disk space: writes that do not fit are rejected",
                 extra={"directory": self.path, "reason": str(error)},
@@ -145,10 +146,10 @@ class LogDirectory:
 
     def has_room(self, now_ms: int) -> bool:
         """Whether the reserve is free, and no write has run out of disk space recently."""
-        if self._shortage is not None and self._has_written_since and now_ms - self._shortage_ms >= SHORTAGE_OVER_AFTER_MS:
-            self._shortage = None
+        if self._has_shortage and self._has_written_since and now_ms - self._shortage_ms >= SHORTAGE_OVER_AFTER_MS:
+            self._has_shortage = False
             log.info("log directory has disk space again", extra={"directory": self.path})
-        return self._shortage is None and not self.space.is_full
+        return not self._has_shortage and not self.space.is_full
 
     @property
     def is_online(self) -> bool:
