@@ -12,14 +12,37 @@ Attempt = Callable[[], Coroutine[object, object, Result]]
 
 async def hedged(first: Attempt[Result], second: Attempt[Result], overdue_s: float) -> Result:
     """Run `first`, and also `second` once `overdue_s` has passed. Return the earliest result. If both fail, raise the error of `first`."""
-    attempts = [asyncio.create_task(first())]
+    loop = asyncio.get_running_loop()
+    # `first` runs in the caller's task, because it is nearly always in time. A successful `second` interrupts it.
+    interruption = asyncio.timeout(None)
+    is_first_running = True
+    repetitions: list[asyncio.Task[Result]] = []
+
+    def on_repeated(repetition: asyncio.Task[Result]) -> None:
+        if is_first_running and not repetition.cancelled() and repetition.exception() is None:
+            interruption.reschedule(loop.time())
+
+    def repeat() -> None:
+        repetitions.append(asyncio.create_task(second()))
+        repetitions[0].add_done_callback(on_repeated)
+
+    timer = loop.call_later(overdue_s, repeat)
     try:
-        done, _ = await asyncio.wait(attempts, timeout=overdue_s)
-        if not done:
-            attempts.append(asyncio.create_task(second()))
-        return await _earliest_result(attempts, lambda _: True)
+        async with interruption:
+            try:
+                return await first()
+            finally:
+                is_first_running = False
+                timer.cancel()
+    except Exception:
+        if not repetitions:
+            raise
+        await asyncio.wait(repetitions)
+        if repetitions[0].exception() is not None:
+            raise
+        return repetitions[0].result()
     finally:
-        _cancel(attempts)
+        _cancel(repetitions)
 
 
 async def raced(attempts: Sequence[Attempt[Result]], is_wanted: Callable[[Result], bool]) -> Result:

@@ -64,16 +64,13 @@ class TurnLoop(asyncio.SelectorEventLoop):
     def call_soon(
         self, callback: Callable[[Unpack[Arguments]], object], *args: *Arguments, context: Context | None = None
     ) -> asyncio.Handle:
-        self._wake()
+        if (waiter := self._turn_selector.waiter) is not None:
+            waiter.is_wanted = True
         return super().call_soon(callback, *args, context=context)
 
     def call_at(
         self, when: float, callback: Callable[[Unpack[Arguments]], object], *args: *Arguments, context: Context | None = None
     ) -> asyncio.TimerHandle:
-        self._wake()
-        return super().call_at(when, callback, *args, context=context)
-
-    def _wake(self) -> None:
-        waiter = self._turn_selector.waiter
-        if waiter is not None:
+        if (waiter := self._turn_selector.waiter) is not None:
             waiter.is_wanted = True
+        return super().call_at(when, callback, *args, context=context)

@@ -82,6 +82,8 @@ log = logging.getLogger("odradek.broker.raft_driver")
 
 # How long a resigning leader waits for the voters to respond.
 HAND_OVER_S_MAX = 0.5
+# A disk error or a missed restore.
+FATAL_ERRORS = (OSError, StorageFailure, CorruptRecords, StartRefused)
 
 
 class RaftDriver:
@@ -113,6 +115,9 @@ class RaftDriver:
         self._is_closed = False
         self._has_handed_over = False
         self._timer: asyncio.TimerHandle | None = None
+        # The replica's next deadline. Nearly every event postpones it, so the timer may be armed for an earlier time.
+        self._deadline_ms: int | None = None
+        self._armed_for_ms = 0
         self._waiters = CommitWaiters()
         self._tickets: dict[int, asyncio.Future[PeerResponse]] = {}
         self._ticket_numbers = count()
@@ -336,10 +341,12 @@ class RaftDriver:
         """Feed an event to the replica, and perform its effects until one has to wait for the disk."""
         if self._is_closed or self._failure is not None:
             return
-        with self._failing():
+        try:
             self._decide(event)
             self._perform()
-            self._arm()
+            self._arm(self._node.deadline_ms())
+        except FATAL_ERRORS as error:
+            self._fail(error)
 
     def _decide(self, event: Event) -> None:
         knew_committed_end = self._node.knows_committed_end
@@ -351,11 +358,13 @@ class RaftDriver:
             self.on_change()
 
     def _on_outcome(self, outcome: ResponseReceived | RequestFailed) -> None:
-        with self._failing():
+        try:
             self._restores.check(outcome)
             if isinstance(outcome, ResponseReceived) and not self._is_closed:
                 self._history.check_response(outcome)
                 self.address_watch.check(outcome)
+        except FATAL_ERRORS as error:
+            self._fail(error)
         self._take(outcome)
         # A VersionsRequest probes the address that an operator gave for a new voter. A refusal there may only mean a typo.
         if isinstance(outcome, RequestFailed) and outcome.is_refused and not isinstance(outcome.request, VersionsRequest):
@@ -426,14 +435,22 @@ class RaftDriver:
             case _:
                 assert_never(effect)
 
-    def _arm(self) -> None:
+    def _arm(self, deadline_ms: int | None) -> None:
+        self._deadline_ms = deadline_ms
+        if deadline_ms is None or (self._timer is not None and self._armed_for_ms <= deadline_ms):
+            return
         if self._timer is not None:
             self._timer.cancel()
-            self._timer = None
-        deadline_ms = self._node.deadline_ms()
-        if deadline_ms is not None:
-            delay_ms = max(deadline_ms - self._clock.monotonic_ms(), 0)
-            self._timer = self._loop.call_later(delay_ms / 1000, self._on_deadline, deadline_ms)
+        self._armed_for_ms = deadline_ms
+        self._timer = self._loop.call_later(max(deadline_ms - self._clock.monotonic_ms(), 0) / 1000, self._on_timer)
+
+    def _on_timer(self) -> None:
+        self._timer = None
+        deadline_ms = self._deadline_ms
+        if deadline_ms != self._armed_for_ms:
+            self._arm(deadline_ms)
+        else:
+            self._on_deadline(self._armed_for_ms)
 
     def _on_deadline(self, deadline_ms: int) -> None:
         # A leader without a successor keeps its timers running, because parked fetches wait for their responses.
@@ -445,7 +462,7 @@ class RaftDriver:
         """Treat a disk error or a missed restore in this block as fatal for the replica."""
         try:
             yield
-        except (OSError, StorageFailure, CorruptRecords, StartRefused) as error:
+        except FATAL_ERRORS as error:
             self._fail(error)
 
     def _fail(self, error: BaseException) -> None:
