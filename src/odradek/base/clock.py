@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import time
-from time import monotonic
-from typing import Protocol, final
+from typing import Final, Protocol, final
+
+# Read many times per request, without a lookup in the module's globals.
+_monotonic: Final = time.monotonic
+_time_ns: Final = time.time_ns
 
 
 class Clock(Protocol):
@@ -26,11 +29,11 @@ class SystemClock:
     __slots__ = ()
 
     def now_ms(self) -> int:
-        return time.time_ns() // 1_000_000
+        return _time_ns() // 1_000_000
 
     def monotonic_ms(self) -> int:
         # Nanoseconds would be a long integer on the heap.
-        return int(monotonic() * 1000)
+        return int(_monotonic() * 1000)
 
 
 def monotonic_ms_of(clock: Clock) -> int:

@@ -15,7 +15,7 @@ from odradek.base.quick_tuple import NamedTuple
 NodeId = NewType("NodeId", int)
 Uuid = NewType("Uuid", bytes)
 
-UUID_SIZE = 16
+UUID_SIZE: Final = 16
 ZERO_UUID = Uuid(bytes(16))
 # The topic id of `__cluster_metadata` and, as a directory id, "not assigned yet" (`DirectoryId.java`).
 METADATA_TOPIC_ID = Uuid(bytes(15) + b"\x01")
@@ -25,13 +25,13 @@ MIGRATING_DIRECTORY = ZERO_UUID
 UNASSIGNED_DIRECTORY = Uuid(bytes(15) + b"\x01")
 LOST_DIRECTORY = Uuid(bytes(15) + b"\x02")
 # Kafka reserves the first hundred UUIDs and never generates them.
-RESERVED_UUIDS_COUNT = 100
+RESERVED_UUIDS_COUNT: Final = 100
 
 NO_NODE = NodeId(-1)
-NO_OFFSET = -1
-NO_LEADER_EPOCH = -1
-NO_PRODUCER_ID = -1
-NO_TIMESTAMP = -1
+NO_OFFSET: Final = -1
+NO_LEADER_EPOCH: Final = -1
+NO_PRODUCER_ID: Final = -1
+NO_TIMESTAMP: Final = -1
 
 # The special timestamps of ListOffsets. `broker.handlers.list_offsets` documents each.
 LATEST_TIMESTAMP: Final = -1

@@ -16,6 +16,7 @@ from typing import Final, final
 
 from odradek.base.errors import CorruptRecords, Misuse, ProtocolViolation
 from odradek.protocol.message import Message
+from odradek.records.plain_batch import PlainBatch
 
 _NUMBER: Final = Struct(">h")
 KEY_VERSION: Final = 0
@@ -36,6 +37,9 @@ class CoordinatorRecord(ABC):
     @abstractmethod
     def encoded_value(self) -> bytes | None:
         """Return the encoded value, or None for a tombstone."""
+
+    def add_to(self, batch: PlainBatch) -> None:
+        batch.add(self.encoded_key(), self.encoded_value())
 
 
 @final

@@ -19,7 +19,7 @@ import sys
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import Final, final
+from typing import Final, cast, final
 
 from odradek.net.frame_connection import FrameConnection
 from odradek.net.network import Socket
@@ -326,33 +326,16 @@ class SocketTransport:
     def _send_bytes(self, connection: FrameConnection) -> bool:
         """Send the leading byte pieces in one call. Return False if the socket is full."""
         outgoing = connection.outgoing
-        parts: list[bytes] = []
-        size = 0
-        more = 0
-        for piece in outgoing:
-            if isinstance(piece, FileRange) and size < ALONE_SIZE_MIN and parts[0] is not self._begun:
-                piece = outgoing[len(parts)] = _read_if_small(piece)
-            if not isinstance(piece, bytes):
-                # Send a fetch response's header and first records in one packet.
-                more = self._msg_more if isinstance(piece, FileRange) and piece.size > 0 else 0
-                break
-            if parts:
-                if size >= SEND_SIZE_MAX or len(parts[0]) >= ALONE_SIZE_MIN or parts[0] is self._begun:
-                    break
-                if len(piece) >= ALONE_SIZE_MIN:
-                    more = self._msg_more
-                    break
-            parts.append(piece)
-            size += len(piece)
-        data: bytes | memoryview
-        if len(parts) > 1:
-            data = b"".join(parts)
-        elif parts[0] is self._begun:
+        count, size, more = self._leading_bytes(outgoing)
+        first = outgoing[0]
+        assert isinstance(first, bytes)
+        data: bytes | memoryview = first
+        if count > 1:
+            data = b"".join(cast("list[bytes]", outgoing[:count]))
+        elif first is self._begun:
             # Use a view, so that the rest of a large response to a slow peer is not copied repeatedly.
-            data = memoryview(parts[0])[self._begun_size :]
+            data = memoryview(first)[self._begun_size :]
             size -= self._begun_size
-        else:
-            data = parts[0]
         try:
             sent = self._socket.send(data, more)
         except (BlockingIOError, InterruptedError):
@@ -361,19 +344,41 @@ class SocketTransport:
         self.last_active_turn = self._turn.turns_count
         connection.outgoing_size -= sent
         if sent == size:
-            if len(parts) == len(outgoing):
+            if count == len(outgoing):
                 outgoing.clear()
             else:
-                del outgoing[: len(parts)]
+                del outgoing[:count]
             self._begun = None
             return True
         if isinstance(data, bytes):
-            outgoing[: len(parts)] = [data]
+            outgoing[:count] = [data]
             self._begun = data
             self._begun_size = sent
         else:
             self._begun_size += sent
         return False
+
+    def _leading_bytes(self, outgoing: list[OutputPiece]) -> tuple[int, int, int]:
+        """Return how many pieces to send in one call, their size, and the call's flags. Small file ranges are replaced with their bytes."""
+        first = outgoing[0]
+        assert isinstance(first, bytes)
+        size = len(first)
+        is_begun = first is self._begun
+        count = 1
+        while count < len(outgoing):
+            piece = outgoing[count]
+            if isinstance(piece, FileRange) and size < ALONE_SIZE_MIN and not is_begun:
+                piece = outgoing[count] = _read_if_small(piece)
+            if not isinstance(piece, bytes):
+                # Send a fetch response's header and first records in one packet.
+                return count, size, self._msg_more if isinstance(piece, FileRange) and piece.size > 0 else 0
+            if size >= SEND_SIZE_MAX or len(first) >= ALONE_SIZE_MIN or is_begun:
+                break
+            if len(piece) >= ALONE_SIZE_MIN:
+                return count, size, self._msg_more
+            count += 1
+            size += len(piece)
+        return count, size, 0
 
     def _send_file_range(self, part: FileRange, more: int) -> bool:
         """Send as much of a file range as possible. Return False if the socket is full. `more` is the flags for the last piece."""
@@ -537,11 +542,16 @@ def _has_backlog(connection: FrameConnection) -> bool:
 def _take_place_of_first(connection: FrameConnection, pieces: Sequence[bytes | FileRange]) -> None:
     """Replace the fulfilled `HeldResponse` at the front of the queue with its pieces."""
     if len(pieces) == 1:
-        connection.outgoing[0] = pieces[0]
-    else:
-        connection.outgoing[0:1] = pieces
+        only = connection.outgoing[0] = pieces[0]
+        connection.outgoing_size += _size_of(only)
+        return
+    connection.outgoing[0:1] = pieces
     for piece in pieces:
-        connection.outgoing_size += piece.size if isinstance(piece, FileRange) else len(piece)
+        connection.outgoing_size += _size_of(piece)
+
+
+def _size_of(piece: bytes | FileRange) -> int:
+    return piece.size if isinstance(piece, FileRange) else len(piece)
 
 
 def _read_if_small(part: FileRange) -> bytes | FileRange:

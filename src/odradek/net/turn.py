@@ -134,6 +134,8 @@ class Turn:
         # Connections touched by a hook are flushed below. Only those touched while flushing need another turn.
         self._is_scheduled = False
         touched = self._touched
+        if not touched:
+            return
         self._touched = {}
         for connection in touched:
             if not is_settled:

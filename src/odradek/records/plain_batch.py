@@ -35,17 +35,23 @@ class PlainBatch:
 
     def add(self, key: bytes | None, value: bytes | None) -> None:
         """Add a record. A value of None makes it a tombstone."""
-        body = self._body
-        delta = self._count
-        size = CONSTANT_SIZE + varint_size(delta) + _field_size(key) + _field_size(value)
-        write_varint(body, size)
-        body.append(0)
-        body.append(0)
-        write_varint(body, delta)
+        body = self.start_record(_field_size(key) + _field_size(value))
         _write_field(body, key)
         _write_field(body, value)
+        self.end_record()
+
+    def start_record(self, fields_size: i64) -> BytesWriter:
+        """Return the writer for the key and the value, each after its size as a varint. Together they must take `fields_size` bytes."""
+        body = self._body
+        write_varint(body, CONSTANT_SIZE + varint_size(self._count) + fields_size)
         body.append(0)
-        self._count = delta + 1
+        body.append(0)
+        write_varint(body, self._count)
+        return body
+
+    def end_record(self) -> None:
+        self._body.append(0)
+        self._count += 1
 
     def encoded(self, base_sequence: i64) -> bytes:
         """Encode the batch, which must not be empty. The log assigns the offset and leader epoch."""

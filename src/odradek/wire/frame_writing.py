@@ -17,6 +17,15 @@ def write_unsigned_varint(out: BytesWriter, value: i64) -> None:
     out.append(u8(value))
 
 
+def unsigned_varint_size(value: i64) -> i64:
+    """Return how many bytes `write_unsigned_varint` appends."""
+    size: i64 = 1
+    while value >= 0x80:
+        value >>= 7
+        size += 1
+    return size
+
+
 def write_length(out: BytesWriter, length: i64, is_flexible: bool) -> None:
     """Append an array length, in the compact encoding if `is_flexible`."""
     if is_flexible:

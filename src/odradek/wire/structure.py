@@ -21,7 +21,10 @@ class Structure:
     def __eq__(self, other: object) -> bool:
         if type(other) is not type(self):
             return NotImplemented
-        return all(getattr(self, name) == getattr(other, name) for name in self.__slots__)
+        for name in self.__slots__:  # noqa: SIM110  # encoders compare each tagged structure with its default, and a generator is slower
+            if getattr(self, name) != getattr(other, name):
+                return False
+        return True
 
     def __repr__(self) -> str:
         fields = ", ".join(f"{name}={getattr(self, name)!r}" for name in self.__slots__)

@@ -227,7 +227,7 @@ def test_closed_session_watches_nothing_and_its_parked_fetch_is_answered():
     node.append("orders", b"new", index=3)
 
     assert values_of(session.received()[3]) == [b"new"]
-    assert node.purgatory._one_shot_watchers == {}
+    assert all(waiters.watchers is None for waiters in node.purgatory._waiters_by_key.values())
 
 
 def test_session_delivers_every_record_and_offset_under_random_changes():

@@ -34,6 +34,7 @@ from odradek.protocol.messages.offset_commit import (
     OffsetCommitResponseTopic,
 )
 from odradek.protocol.messages.offset_fetch import OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse
+from odradek.records.plain_batch import PlainBatch
 from tests.broker.sick_node import SickNode, run_scenario
 from tests.support.node_in_process import NodeInProcess
 from tests.support.wire_client import WireClient
@@ -221,6 +222,11 @@ def test_record_has_the_bytes_of_the_codec_and_comes_to_the_same(
     record = CommitRecord(GroupTopic(group_id, topic, topic_id), index, offset, leader_epoch, metadata, NOW_MS)
 
     assert (record.encoded_key(), record.encoded_value()) == (by_codec.encoded_key(), by_codec.encoded_value())
+    batches = [PlainBatch(NOW_MS), PlainBatch(NOW_MS)]
+    for batch, added in zip(batches, (record, by_codec), strict=True):
+        added.add_to(batch)
+        added.add_to(batch)
+    assert batches[0].encoded(-1) == batches[1].encoded(-1)
     shards = [GroupShard(GroupSettings, random.Random(1)) for _ in range(2)]
     for shard, replayed in zip(shards, (record, by_codec), strict=True):
         shard.replay(replayed, offset=5, producer_id=-1)

@@ -356,7 +356,7 @@ class ShardRunner(Generic[AnyShard]):
         if self._parts.compression is NOT_COMPRESSED:
             batch = PlainBatch(now_ms)
             for record in records:
-                batch.add(record.encoded_key(), record.encoded_value())
+                record.add_to(batch)
             if outcome.producer is None:
                 return batch.encoded(self._parts.base_sequence)
             partition = self.partition

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable
 from typing import Final, final
 
-from odradek.broker.fetch.plan import FetchParameters, PartitionFetch, read_one
+from odradek.broker.fetch.plan import READ_COMMITTED, FetchParameters, PartitionFetch, read_one
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.requests.purgatory import Parking, Purgatory
 
@@ -77,21 +77,37 @@ class ParkedFetch:
         if self._is_over:
             return True
         awaited = self._awaited[key]
+        if not self._is_satisfied_by_new_records(key, awaited.fetch) and not self._recount(key, awaited):
+            return self._is_over
+        if not self._is_over:
+            self._is_over = True
+            self._finish()
+        return True
+
+    def _is_satisfied_by_new_records(self, partition: Partition, fetch: PartitionFetch) -> bool:
+        """Whether one byte is enough and there are local records to return. The response reads them, so they need no counting."""
+        parameters = self._parameters
+        if parameters.bytes_min > 1 or fetch.bytes_max <= 0:
+            return False
+        log = partition.log
+        if parameters.replica_id >= 0:
+            end_offset = log.log_end_offset
+        else:
+            end_offset = partition.consumer_end(parameters.isolation_level == READ_COMMITTED)
+        return fetch.offset < end_offset and not log.is_offline and fetch.offset >= log.local_log_start_offset
+
+    def _recount(self, partition: Partition, awaited: AwaitedPartition) -> bool:
+        """Read the partition, and return whether the fetch should respond."""
         fetch = awaited.fetch
-        result = read_one(key, fetch, self._parameters, BYTES_ALL, True)
-        if self._is_over:
-            return True
+        result = read_one(partition, fetch, self._parameters, BYTES_ALL, True)
         # DeleteRecords waits until every follower has the new log start offset.
         is_to_delete = 0 <= fetch.log_start_offset < result.log_start_offset
-        if result.error == 0 and result.diverging_epoch < 0 and not is_to_delete:
-            size = min(result.size, fetch.bytes_max)
-            self._size += size - awaited.size
-            awaited.size = size
-            if self._size < self._parameters.bytes_min:
-                return False
-        self._is_over = True
-        self._finish()
-        return True
+        if result.error != 0 or result.diverging_epoch >= 0 or is_to_delete:
+            return True
+        size = min(result.size, fetch.bytes_max)
+        self._size += size - awaited.size
+        awaited.size = size
+        return self._size >= self._parameters.bytes_min
 
     def expire(self) -> None:
         """Respond with the available data, because the deadline has passed."""

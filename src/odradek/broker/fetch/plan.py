@@ -13,6 +13,8 @@ from __future__ import annotations
 
 from typing import Final, final
 
+from mypy_extensions import mypyc_attr
+
 from odradek.base.compiled_constants import NO_ERROR
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import CorruptRecords, StorageFailure
@@ -176,6 +178,7 @@ class PartitionResult:
 
 
 @final
+@mypyc_attr(acyclic=True, free_list_len=1)
 class FetchParameters:
     """The parameters that apply to all partitions of a request."""
 

@@ -21,7 +21,6 @@ Invariants: a partition that returned data is read last in the next request, and
 from __future__ import annotations
 
 import random
-from collections import OrderedDict
 from collections.abc import Callable
 from typing import Final, final
 
@@ -45,7 +44,17 @@ UNREADABLE_MAX: Final = 200
 class FetchSession:
     """The state of one client. `epoch` is the epoch that its next request must carry."""
 
-    __slots__ = ("created_ms", "epoch", "is_open", "is_privileged", "partitions", "read_conditions", "session_id", "uses_topic_ids")
+    __slots__ = (
+        "created_ms",
+        "epoch",
+        "is_open",
+        "is_privileged",
+        "partitions",
+        "read_conditions",
+        "session_id",
+        "used_at",
+        "uses_topic_ids",
+    )
 
     def __init__(self, session_id: int, *, is_privileged: bool, uses_topic_ids: bool, now_ms: int) -> None:
         self.session_id = session_id
@@ -54,6 +63,8 @@ class FetchSession:
         self.is_privileged = is_privileged
         self.uses_topic_ids = uses_topic_ids
         self.created_ms = now_ms
+        # The cache's count of uses at the last use of this session.
+        self.used_at = 0
         self.partitions = SessionPartitions(now_ms)
         self.read_conditions: object = None
 
@@ -186,14 +197,14 @@ FetchContext = Refused | Sessionless | Full | Incremental
 class FetchSessionCache:
     """The sessions of one node."""
 
-    __slots__ = ("_clock", "_evicted_count", "_rng", "_sessions", "_sessions_max")
+    __slots__ = ("_clock", "_evicted_count", "_rng", "_sessions", "_sessions_max", "_uses_count")
 
     def __init__(self, clock: Clock, rng: random.Random, sessions_max: int | Callable[[], int] = SESSIONS_MAX_DEFAULT) -> None:
         self._clock = clock
         self._rng = rng
         self._sessions_max = sessions_max if callable(sessions_max) else lambda: sessions_max
-        # In LRU order, least recently used first.
-        self._sessions: OrderedDict[int, FetchSession] = OrderedDict()
+        self._sessions: dict[int, FetchSession] = {}
+        self._uses_count = 0
         self._evicted_count = 0
 
     def __len__(self) -> int:
@@ -241,8 +252,12 @@ class FetchSessionCache:
         session.epoch = next_epoch(session.epoch)
         # Set last: this request does not confirm the offsets that it has replaced or forgotten.
         partitions.last_fetch_ms = monotonic_ms_of(self._clock)
-        self._sessions.move_to_end(session_id)
+        self._note_use(session)
         return Incremental(self, session)
+
+    def _note_use(self, session: FetchSession) -> None:
+        self._uses_count += 1
+        session.used_at = self._uses_count
 
     def create(self, partitions_count: int, *, is_privileged: bool, uses_topic_ids: bool) -> FetchSession | None:
         """A new session for `partitions_count` partitions; None when the cache is full of sessions that are worth more."""
@@ -254,6 +269,7 @@ class FetchSessionCache:
             session_id = self._rng.randint(1, EPOCH_MAX)
         session = FetchSession(session_id, is_privileged=is_privileged, uses_topic_ids=uses_topic_ids, now_ms=now_ms)
         self._sessions[session_id] = session
+        self._note_use(session)
         return session
 
     def take_back(self, session_id: int, is_new: bool) -> None:
@@ -282,13 +298,16 @@ class FetchSessionCache:
             session.close()
 
     def _evict(self, partitions_count: int, is_privileged: bool, now_ms: int) -> bool:
-        oldest = next(iter(self._sessions.values()), None)
+        """These linear searches run only when a session is created and the cache is full."""
+        oldest: FetchSession | None = None
+        for candidate in self._sessions.values():
+            if oldest is None or candidate.used_at < oldest.used_at:
+                oldest = candidate
         if oldest is None:
             return False
         if now_ms - oldest.partitions.last_fetch_ms > EVICTION_MS:
             victim = oldest
         else:
-            # This linear search runs only when a session is created and the cache is full of recently used sessions.
             evictable = [session for session in self._sessions.values() if _may_be_evicted(session, is_privileged, now_ms)]
             if not evictable:
                 return False

@@ -34,7 +34,8 @@ def encode_commit_response(request: CommitRequest, response: Response) -> bytes:
         for partition in topic.partitions:
             write_i32_be(out, i32(partition.partition_index))
             if codes is not None:
-                error_code = i16(codes[position])
+                code: int = codes[position]
+                error_code = i16(code)
                 position += 1
             write_i16_be(out, error_code)
             if is_flexible:

@@ -78,8 +78,8 @@ class LargeWrites:
 
     def is_for_thread(self, log: Log, size: int) -> bool:
         """Whether a thread should write `size` bytes to `log`."""
-        disk = log.location.disk.health
-        if disk is None or size == 0:
+        disk = None if size == 0 else log.location.disk.health
+        if disk is None:
             return False
         return disk.is_isolated or disk.is_slow or (size >= self._bytes_min and (self._is_saturated() or self._is_disk_busy()))
 

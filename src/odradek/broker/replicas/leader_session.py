@@ -58,6 +58,8 @@ class FollowedPartition:
     """A followed partition. The epochs and offsets are those of the last request that listed it."""
 
     __slots__ = (
+        "_located",
+        "_located_at",
         "delay_ms",
         "due_ms",
         "index",
@@ -83,6 +85,16 @@ class FollowedPartition:
         self.is_in_session = False
         self.delay_ms: i64 = FIRST_DELAY_MS
         self.due_ms: i64 = NEVER
+        # The last result of `locate`, and the registry's `configurations_count` at that time.
+        self._located: Partition | None = None
+        self._located_at = -1
+
+    def locate(self, partitions: PartitionRegistry) -> Partition | None:
+        """Return the local replica, if there is one."""
+        if self._located_at != partitions.configurations_count:
+            self._located_at = partitions.configurations_count
+            self._located = partitions.by_id(self.topic_id, self.index)
+        return self._located
 
 
 @final
@@ -158,7 +170,7 @@ class LeaderSession:
         """Return each partition's lag behind the leader's high watermark, in offsets."""
         lags: list[tuple[Partition, int]] = []
         for followed in self._followed.values():
-            partition = self._partitions.by_id(followed.topic_id, followed.index)
+            partition = followed.locate(self._partitions)
             if partition is not None:
                 lags.append((partition, max(0, int(followed.leader_high_watermark) - partition.log.log_end_offset)))
         return lags
@@ -249,8 +261,8 @@ class LeaderSession:
         if self._unsynced:
             self._changed.update(self._unsynced)
             self._unsynced.clear()
-        for followed in list(self._changed):
-            partition = self._partitions.by_id(followed.topic_id, followed.index)
+        for followed in [changed for changed in self._changed]:  # noqa: C416  # compiled, this is faster than `list`
+            partition = followed.locate(self._partitions)
             if partition is None or partition.leader_id != self._leader:
                 self.delay(followed, now_ms)
                 continue
@@ -311,17 +323,19 @@ class LeaderSession:
         return finished_frame(out)
 
     def _write_named(self, out: BytesWriter, named: list[FollowedPartition]) -> None:
-        topics: list[list[FollowedPartition]] = []
-        for followed in named:
-            if topics and topics[-1][0].topic_id == followed.topic_id:
-                topics[-1].append(followed)
-            else:
-                topics.append([followed])
-        write_unsigned_varint(out, len(topics) + 1)
-        for topic in topics:
-            out.write(topic[0].topic_id)
-            write_unsigned_varint(out, len(topic) + 1)
-            for followed in topic:
+        topics_count: i64 = 0
+        start: i64 = 0
+        while start < len(named):
+            start = _topic_end(named, start)
+            topics_count += 1
+        write_unsigned_varint(out, topics_count + 1)
+        start = 0
+        while start < len(named):
+            end = _topic_end(named, start)
+            out.write(named[start].topic_id)
+            write_unsigned_varint(out, end - start + 1)
+            for position in range(start, end):
+                followed = named[position]
                 write_i32_be(out, i32(followed.index))
                 write_i32_be(out, i32(followed.leader_epoch))
                 write_i64_be(out, followed.log_end_offset)
@@ -330,6 +344,7 @@ class LeaderSession:
                 write_i32_be(out, i32(self._limits.partition_bytes_max))
                 out.append(0)
             out.append(0)
+            start = end
 
     def _write_forgotten(self, out: BytesWriter) -> None:
         write_unsigned_varint(out, len(self._forgotten) + 1)
@@ -341,3 +356,11 @@ class LeaderSession:
             write_i32_be(out, i32(index))
             out.append(0)
         self._forgotten.clear()
+
+
+def _topic_end(named: list[FollowedPartition], start: i64) -> i64:
+    """Return the end of the adjacent partitions of one topic."""
+    end = start + 1
+    while end < len(named) and named[end].topic_id == named[start].topic_id:
+        end += 1
+    return end

@@ -14,7 +14,7 @@ from contextlib import suppress
 from typing import Final, final
 
 from librt.strings import read_i32_be, read_i64_be
-from mypy_extensions import i64
+from mypy_extensions import i64, mypyc_attr
 
 from odradek.base.error_numbers import (
     FETCH_SESSION_ID_NOT_FOUND,
@@ -51,6 +51,7 @@ SESSION_ERRORS: Final = frozenset({FETCH_SESSION_ID_NOT_FOUND, INVALID_FETCH_SES
 
 
 @final
+@mypyc_attr(acyclic=True, free_list_len=1)
 class FetchedPartition:
     """One partition of a Fetch response. Its records are `frame[start:end]`."""
 
@@ -215,7 +216,7 @@ class ReplicaCopier:
 
     def _take_partition(self, frame: bytes, topic_id: bytes, fetched: FetchedPartition, now_ms: i64) -> None:
         followed = self._session.find(topic_id, fetched.index)
-        partition = self._partitions.by_id(topic_id, fetched.index)
+        partition = None if followed is None else followed.locate(self._partitions)
         if followed is None or partition is None or partition.leader_epoch != followed.leader_epoch:
             # The leader or its epoch has changed, so this result may be stale.
             return
@@ -237,11 +238,14 @@ class ReplicaCopier:
             self._finish(followed, partition, fetched, now_ms, frame)
             self._session.hold(followed, now_ms + (WITHDRAWN_MS if partition.is_withdrawn else NO_SPACE_MS))
             return
+        if fetched.end == fetched.start:
+            self._finish(followed, partition, fetched, now_ms, frame)
+            return
         large_writes, disk = self._large_writes, partition.log.location.disk.health
         if large_writes is None or not large_writes.is_for_thread(partition.log, int(fetched.end - fetched.start)):
             started_s = 0.0 if disk is None else disk.now_s()
             self._finish(followed, partition, fetched, now_ms, frame)
-            if disk is not None and fetched.end > fetched.start and disk.now_s() - started_s >= SLOW_WRITE_S:
+            if disk is not None and disk.now_s() - started_s >= SLOW_WRITE_S:
                 disk.note_write(started_s)
             return
         try:

@@ -49,17 +49,73 @@ class Cancellable(Protocol):
 
 
 @final
+class _Waiters:
+    """What waits for one key: a linked list of parked operations in arrival order, and the watchers."""
+
+    __slots__ = ("first", "is_dropped", "key", "last", "watchers")
+
+    def __init__(self, key: Hashable) -> None:
+        self.key = key
+        self.first: _Link | None = None
+        self.last: _Link | None = None
+        self.watchers: dict[Watcher, None] | None = None
+        self.is_dropped = False
+
+    def append(self, link: _Link) -> None:
+        last = self.last
+        if last is None:
+            self.first = link
+        else:
+            last.following = link
+            link.previous = last
+        self.last = link
+
+    def remove(self, link: _Link) -> None:
+        previous, following = link.previous, link.following
+        if previous is None:
+            self.first = following
+        else:
+            previous.following = following
+        if following is None:
+            self.last = previous
+        else:
+            following.previous = previous
+
+    def parkings(self) -> list[Parking]:
+        parkings: list[Parking] = []
+        link = self.first
+        while link is not None:
+            parkings.append(link.parking)
+            link = link.following
+        return parkings
+
+
+@final
+class _Link:
+    """A parking's entry under one key. `sibling` is its entry under another key."""
+
+    __slots__ = ("following", "parking", "previous", "sibling", "waiters")
+
+    def __init__(self, parking: Parking, waiters: _Waiters, sibling: _Link | None) -> None:
+        self.parking = parking
+        self.waiters = waiters
+        self.sibling = sibling
+        self.previous: _Link | None = None
+        self.following: _Link | None = None
+
+
+@final
 class Parking:
     """The handle of a parked operation."""
 
-    __slots__ = ("_purgatory", "_timer", "keys", "operation")
+    __slots__ = ("_link", "_purgatory", "_timer", "operation")
 
     def __init__(self, purgatory: Purgatory, operation: ParkedOperation) -> None:
         self._purgatory = purgatory
         self._timer: Timer | None = None
         # Cleared on completion: the operation references its parking, and the cycle would survive until a garbage collection.
         self.operation: ParkedOperation | None = operation
-        self.keys: list[Hashable] = []
+        self._link: _Link | None = None
 
     @property
     def is_over(self) -> bool:
@@ -67,17 +123,16 @@ class Parking:
         return self.operation is None
 
     def add_key(self, key: Hashable) -> None:
-        """Also wait for `key`. Does nothing if the operation already does, or is done."""
+        """Also wait for `key`, which must not be one of the operation's keys yet. Does nothing if the operation is done."""
         if self.operation is None:
             return
-        watchers = self._purgatory._watchers.get(key)
-        if watchers is None:
-            self._purgatory._watchers[key] = {self: None}
-        elif self in watchers:
-            return
-        else:
-            watchers[self] = None
-        self.keys.append(key)
+        waiters = self._purgatory._waiters_of(key)
+        last = waiters.last
+        # `park` accepts repeated keys.
+        if last is None or last.parking is not self:
+            link = _Link(self, waiters, self._link)
+            self._link = link
+            waiters.append(link)
 
     def cancel(self) -> None:
         """Remove the operation without a response. Does nothing if it has completed."""
@@ -97,9 +152,8 @@ class Purgatory:
         "_deferred",
         "_expired_count",
         "_handle",
-        "_one_shot_watchers",
         "_parked_max",
-        "_watchers",
+        "_waiters_by_key",
         "_wheel",
     )
 
@@ -114,8 +168,7 @@ class Purgatory:
         self._clock = clock
         self._call_later = call_later
         self._wheel = TimerWheel(clock.monotonic_ms())
-        self._watchers: dict[Hashable, dict[Parking, None]] = {}
-        self._one_shot_watchers: dict[Hashable, dict[Watcher, None]] = {}
+        self._waiters_by_key: dict[Hashable, _Waiters] = {}
         self._parked_max = parked_max
         self._handle: Cancellable | None = None
         self._armed_for_ms = 0
@@ -146,19 +199,22 @@ class Purgatory:
 
     def watch(self, key: Hashable, watcher: Watcher) -> None:
         """Notify `watcher` of the next change of `key`, before the parked operations are tried."""
-        watchers = self._one_shot_watchers.get(key)
+        waiters = self._waiters_of(key)
+        watchers = waiters.watchers
         if watchers is None:
-            self._one_shot_watchers[key] = {watcher: None}
+            waiters.watchers = {watcher: None}
         else:
             watchers[watcher] = None
 
     def unwatch(self, key: Hashable, watcher: Watcher) -> None:
         """Undo `watch`. Does nothing if the watcher has been notified."""
-        watchers = self._one_shot_watchers.get(key)
-        if watchers is not None:
+        waiters = self._waiters_by_key.get(key)
+        watchers = None if waiters is None else waiters.watchers
+        if waiters is not None and watchers is not None:
             watchers.pop(watcher, None)
             if not watchers:
-                del self._one_shot_watchers[key]
+                waiters.watchers = None
+                self._drop_if_empty(waiters)
 
     def defer(self) -> None:
         """Try no parked operation until `resume`, so that one response covers all the partitions that are about to change."""
@@ -170,25 +226,45 @@ class Purgatory:
         if self._deferrals_count == 0 and self._deferred:
             keys, self._deferred = self._deferred, []
             for key in keys:
-                self._try_parked(key)
+                self._try_parked(self._waiters_by_key.get(key))
 
     def complete(self, key: Hashable) -> int:
         """`key` has changed: notify its watchers and try its parked operations. Returns how many operations completed."""
-        if key in self._one_shot_watchers:
-            for watcher in self._one_shot_watchers.pop(key):
-                watcher.on_change()
-        return self._try_parked(key)
+        waiters = self._waiters_by_key.get(key)
+        watchers = None if waiters is None else waiters.watchers
+        if waiters is not None and watchers is not None:
+            waiters.watchers = None
+            try:
+                for watcher in watchers:
+                    watcher.on_change()
+            finally:
+                self._drop_if_empty(waiters)
+            if waiters.is_dropped:
+                # A watcher may have parked an operation after that.
+                waiters = self._waiters_by_key.get(key)
+        return self._try_parked(waiters)
 
-    def _try_parked(self, key: Hashable) -> int:
-        watchers = self._watchers.get(key)
-        if watchers is None:
+    def _waiters_of(self, key: Hashable) -> _Waiters:
+        waiters = self._waiters_by_key.get(key)
+        if waiters is None:
+            waiters = self._waiters_by_key[key] = _Waiters(key)
+        return waiters
+
+    def _drop_if_empty(self, waiters: _Waiters) -> None:
+        if waiters.first is None and waiters.watchers is None and not waiters.is_dropped:
+            waiters.is_dropped = True
+            del self._waiters_by_key[waiters.key]
+
+    def _try_parked(self, waiters: _Waiters | None) -> int:
+        if waiters is None or waiters.first is None:
             return 0
+        key = waiters.key
         if self._deferrals_count:
             self._deferred.append(key)
             return 0
         completed_count = 0
         # Iterate over a copy: a response may close its connection, which cancels other parkings, or park the next request.
-        for parking in list(watchers):
+        for parking in waiters.parkings():
             operation = parking.operation
             if operation is None:
                 continue
@@ -227,7 +303,7 @@ class Purgatory:
         """Return the gauges `parked` and `watched_keys` and the counters `completed` and `expired`."""
         return {
             "parked": len(self._wheel),
-            "watched_keys": len(self._watchers),
+            "watched_keys": sum([1 for waiters in self._waiters_by_key.values() if waiters.first is not None]),
             "completed": self._completed_count,
             "expired": self._expired_count,
         }
@@ -242,12 +318,15 @@ class Purgatory:
         if parking.is_over:
             return
         parking.operation = None
-        for key in parking.keys:
-            watchers = self._watchers[key]
-            if len(watchers) == 1:
-                del self._watchers[key]
-            else:
-                del watchers[parking]
+        link = parking._link
+        parking._link = None
+        while link is not None:
+            link.waiters.remove(link)
+            self._drop_if_empty(link.waiters)
+            # Unchain the entries, so that freeing thousands of them does not recurse.
+            sibling = link.sibling
+            link.sibling = None
+            link = sibling
         assert parking._timer is not None
         self._wheel.cancel(parking._timer)
         parking._timer = None

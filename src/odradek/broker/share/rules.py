@@ -1,4 +1,4 @@
-"""The settings of one share group that the leader of a share partition applies."""
+"""The settings of one share group that the leader of a share partition applies. mypyc compiles this module."""
 
 from __future__ import annotations
 

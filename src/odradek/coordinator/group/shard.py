@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Final, TypeVar, cast, final
 
 from odradek.base.error_codes import ErrorCode
+from odradek.base.identifiers import NO_PRODUCER_ID
 from odradek.base.steps import complete
 from odradek.config.resource_type import ResourceType
 from odradek.coordinator.deadlines import Deadlines
@@ -29,7 +30,7 @@ from odradek.coordinator.group.group_types import LOADER_BY_RECORD_TYPE, GroupTy
 from odradek.coordinator.group.loading import GroupLoading
 from odradek.coordinator.group.migration.classic_members import ClassicInConsumer
 from odradek.coordinator.group.offsets.cleaning import TOMBSTONES_PER_PART_MAX, OffsetCleaning
-from odradek.coordinator.group.offsets.commit_records import CommitRecord
+from odradek.coordinator.group.offsets.commit_records import CommitRecord, GroupTopic
 from odradek.coordinator.group.offsets.commit_request import CommitRequest
 from odradek.coordinator.group.offsets.committed_offset import CommittedOffset
 from odradek.coordinator.group.offsets.lag import GroupLag, LogEndOffsetOf, group_lag
@@ -98,6 +99,9 @@ class GroupShard:
         self._mixed = ClassicInConsumer(self._sessions, self._rebalance, steps, self._settings_of, lambda: self._image, rng)
         self._rng = rng
         self._types: dict[GroupTypeClass, GroupType] = {}
+        # The group and topic of the last replayed record, if that was a non-transactional commit, and their committed offsets.
+        self._last_topic: GroupTopic | None = None
+        self._last_offsets: dict[int, CommittedOffset] = {}
 
     def of_type(self, type_class: Callable[[ShardParts], AnyGroupType]) -> AnyGroupType:
         """Return this shard's handler of share groups or streams groups, and create it on first use."""
@@ -286,9 +290,9 @@ class GroupShard:
 
     def replay(self, record: CoordinatorRecord, *, offset: int, producer_id: int) -> None:
         if isinstance(record, CommitRecord):
-            of = record.of
-            self._replay_offset(of.group_id, of.topic, record.partition, record.committed_at(offset), offset, producer_id)
+            self._replay_commit(record, offset, producer_id)
             return
+        self._last_topic = None
         assert isinstance(record, MessageRecord)
         key, value = record.key, record.value
         if isinstance(key, records.OffsetCommitKey):
@@ -307,6 +311,17 @@ class GroupShard:
             self._replay_offset(key.group, key.topic, key.partition, _committed(_of_legacy(value), offset), offset, producer_id)
         elif key.API_KEY in LOADER_BY_RECORD_TYPE:
             self.of_type(LOADER_BY_RECORD_TYPE[key.API_KEY]()).replay(key, value, offset)
+
+    def _replay_commit(self, record: CommitRecord, offset: int, producer_id: int) -> None:
+        """The records of one request and topic share their `GroupTopic`, so only the first looks up the group and its offsets."""
+        of = record.of
+        if of is self._last_topic:
+            self._last_offsets[record.partition] = record.committed_at(offset)
+            return
+        self._replay_offset(of.group_id, of.topic, record.partition, record.committed_at(offset), offset, producer_id)
+        if producer_id == NO_PRODUCER_ID:
+            self._last_topic = of
+            self._last_offsets = self._offsets.of_topic(of.group_id, of.topic)
 
     def _replay_consumer(self, key: ConsumerKey, value: Message | None, offset: int) -> None:
         """Replay a consumer group record. The first record that is not a tombstone creates the group."""

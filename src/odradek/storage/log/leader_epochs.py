@@ -116,7 +116,7 @@ class LeaderEpochs:
 
     def end_offset_for(self, epoch: int, log_end_offset: int) -> tuple[int, int]:
         """The greatest epoch not above `epoch`, and its exclusive end offset; (-1, -1) if unknown."""
-        if epoch == NO_LEADER_EPOCH or not self._entries or epoch > self.latest_epoch:
+        if epoch == NO_LEADER_EPOCH or self.latest_epoch == NO_LEADER_EPOCH or epoch > self.latest_epoch:
             return NO_LEADER_EPOCH, NO_OFFSET
         if epoch == self.latest_epoch:
             return epoch, log_end_offset

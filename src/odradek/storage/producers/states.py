@@ -44,13 +44,31 @@ class CompletedTransaction:
 class _Transactions:
     """The transactions that hold back a partition's last stable offset, keyed by first offset."""
 
-    __slots__ = ("ongoing", "unreplicated")
+    __slots__ = ("first_marker_offset", "first_offset", "is_summarized", "ongoing", "unreplicated")
 
     def __init__(self) -> None:
         # Maps to the producer id. Insertion order is offset order, because transactions begin sequentially.
         self.ongoing: dict[int, int] = {}
         # Maps to the marker's offset, until the high watermark passes it.
         self.unreplicated: dict[int, int] = {}
+        # The lowest key of both, and the lowest marker offset, or -1. Every fetch needs them. Any change clears `is_summarized`.
+        self.first_offset = -1
+        self.first_marker_offset = -1
+        self.is_summarized = True
+
+    def summarize(self) -> None:
+        if self.is_summarized:
+            return
+        self.is_summarized = True
+        self.first_offset = self.first_marker_offset = -1
+        for first_offset in self.ongoing:
+            self.first_offset = first_offset
+            break
+        for first_offset, marker_offset in self.unreplicated.items():
+            if self.first_offset < 0 or first_offset < self.first_offset:
+                self.first_offset = first_offset
+            if self.first_marker_offset < 0 or marker_offset < self.first_marker_offset:
+                self.first_marker_offset = marker_offset
 
 
 @final
@@ -92,22 +110,18 @@ class ProducerStates:
         if transactions is None:
             return None
         self.forget_replicated(high_watermark)
-        first_unstable: int | None = None
-        for first_offset in transactions.ongoing:
-            first_unstable = first_offset
-            break
-        for first_offset in transactions.unreplicated:
-            if first_unstable is None or first_offset < first_unstable:
-                first_unstable = first_offset
-        return first_unstable
+        transactions.summarize()
+        return None if transactions.first_offset < 0 else transactions.first_offset
 
     def begin_transaction(self, producer_id: int, first_offset: int) -> None:
         """Register a transaction whose entry's `transaction_first_offset` has just been set."""
         self._unstable().ongoing[first_offset] = producer_id
 
     def _unstable(self) -> _Transactions:
+        """Return the transactions for a change."""
         if self._transactions is None:
             self._transactions = _Transactions()
+        self._transactions.is_summarized = False
         return self._transactions
 
     def end_transaction(self, header: BatchHeader, marker: EndMarker, offset: int) -> CompletedTransaction | None:
@@ -157,10 +171,9 @@ class ProducerStates:
         transactions = self._transactions
         if transactions is None or not transactions.unreplicated:
             return
-        for marker_offset in transactions.unreplicated.values():
-            if marker_offset < high_watermark:
-                transactions.unreplicated = {first: last for first, last in transactions.unreplicated.items() if last >= high_watermark}
-                return
+        transactions.summarize()
+        if transactions.first_marker_offset < high_watermark:
+            self._unstable().unreplicated = {first: last for first, last in transactions.unreplicated.items() if last >= high_watermark}
 
     def forget_transactions_below(self, offset: int) -> None:
         """Drop the open transactions whose records are all below `offset`. A standby misses the markers that its primary has deleted."""
@@ -171,7 +184,7 @@ class ProducerStates:
             entry = self.entries[producer_id]
             if first_offset < offset and entry.last_data_offset() < offset:
                 entry.transaction_first_offset = -1
-                del transactions.ongoing[first_offset]
+                del self._unstable().ongoing[first_offset]
 
     def take_back(self, before: Mapping[int, ProducerEntry | None], written_end_offset: int) -> None:
         """Roll back everything that was staged at or after `written_end_offset`.

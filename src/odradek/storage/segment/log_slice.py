@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, final
 
+from mypy_extensions import mypyc_attr
+
 from odradek.base.errors import Misuse
 from odradek.storage.files.filesystem import File
 
@@ -46,6 +48,7 @@ EMPTY_FILE = EmptyFile()
 
 
 @final
+@mypyc_attr(acyclic=True, free_list_len=1)
 class LogSlice:
     """Complete batches in a file: `size` bytes from `position`, for `sendfile` (`file.fileno()`) or `read`.
 

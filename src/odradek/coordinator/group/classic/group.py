@@ -38,6 +38,11 @@ class ClassicState(Enum):
     DEAD = "Dead"
 
 
+# For commits and heartbeats, to which the lookup of an enum member costs 600 instructions.
+PREPARING_REBALANCE: Final = ClassicState.PREPARING_REBALANCE
+COMPLETING_REBALANCE: Final = ClassicState.COMPLETING_REBALANCE
+DEAD: Final = ClassicState.DEAD
+
 # The valid previous states of each state.
 STATES_BEFORE: Final = {
     ClassicState.EMPTY: {ClassicState.PREPARING_REBALANCE},
@@ -401,7 +406,7 @@ class ClassicGroup:
         return NO_ERROR if member_id in self.members else ErrorCode.UNKNOWN_MEMBER_ID
 
     def refusal_of_commit(self, member_id: str, instance_id: str | None, epoch: int, *, is_transactional: bool, version: int) -> ErrorCode:
-        if self.state is ClassicState.DEAD:
+        if self.state is DEAD:
             return ErrorCode.COORDINATOR_NOT_AVAILABLE
         if epoch < 0 and self.state is ClassicState.EMPTY:
             # An admin client or a consumer without group management may commit while the group is empty.
@@ -416,7 +421,7 @@ class ClassicGroup:
                 return code
             if epoch != self.generation:
                 return ErrorCode.ILLEGAL_GENERATION
-        if not is_transactional and self.state is ClassicState.COMPLETING_REBALANCE:
+        if not is_transactional and self.state is COMPLETING_REBALANCE:
             # The member knows the new generation, but its partitions may have been reassigned.
             return ErrorCode.REBALANCE_IN_PROGRESS
         return NO_ERROR

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import final
 
 from odradek.base.error_codes import NO_ERROR, ErrorCode
-from odradek.coordinator.group.classic.group import ClassicGroup, ClassicMember, ClassicState
+from odradek.coordinator.group.classic.group import DEAD, PREPARING_REBALANCE, ClassicGroup, ClassicMember, ClassicState
 from odradek.coordinator.group.classic.rebalance import ClassicRebalance
 from odradek.coordinator.shard import Moment, Outcome, Ticket
 from odradek.protocol.messages.describe_groups import DescribedGroup, DescribedGroupMember
@@ -69,14 +69,14 @@ class ClassicRequests:
 
     def heartbeat(self, group: ClassicGroup, ticket: Ticket, request: HeartbeatRequest, now: Moment) -> Outcome:
         """Renew the member's session. REBALANCE_IN_PROGRESS in the response makes it rejoin."""
-        if group.state is ClassicState.DEAD:
+        if group.state is DEAD:
             return Outcome.respond(ticket, HeartbeatResponse(error_code=ErrorCode.COORDINATOR_NOT_AVAILABLE))
         code = group.refusal_of_member(request.member_id, request.group_instance_id)
         if code is NO_ERROR and request.generation_id != group.generation:
             code = ErrorCode.ILLEGAL_GENERATION
         if code is NO_ERROR:
             self._rebalance.keep_alive(group, group.members[request.member_id], now)
-            if group.state is ClassicState.PREPARING_REBALANCE:
+            if group.state is PREPARING_REBALANCE:
                 code = ErrorCode.REBALANCE_IN_PROGRESS
         return Outcome.respond(ticket, HeartbeatResponse(error_code=code))
 

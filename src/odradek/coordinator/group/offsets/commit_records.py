@@ -14,21 +14,26 @@ from odradek.base.compiled_constants import ZERO_UUID
 from odradek.base.identifiers import Uuid
 from odradek.coordinator.group.offsets.committed_offset import CommittedOffset
 from odradek.coordinator.record import CoordinatorRecord, name_of_record
-from odradek.wire.frame_writing import write_unsigned_varint
+from odradek.records.plain_batch import PlainBatch, varint_size, write_varint
+from odradek.wire.frame_writing import unsigned_varint_size, write_unsigned_varint
 
 # Duplicated from `coordinator.group.records` as native integers for mypyc.
 OFFSET_COMMIT_TYPE: Final[i16] = 1
 OFFSET_COMMIT_VERSION: Final[i16] = 4
 # One tagged field, number 0, of 16 bytes.
 TOPIC_ID_TAG: Final = b"\x01\x00\x10"
+NO_TAGS: Final = b"\x00"
 NO_EXPIRY: Final[i64] = -1
+PARTITION_SIZE: Final[i64] = 4
+# The version, the offset, the leader epoch and the timestamp.
+VALUE_NUMBERS_SIZE: Final[i64] = 22
 
 
 @final
 class GroupTopic:
-    """The data shared by all records of one group and topic. `key_front` is the key without the partition."""
+    """The data shared by all records of one group and topic. `key_front` is the key without the partition, and `tags` end the value."""
 
-    __slots__ = ("group_id", "key_front", "topic", "topic_id")
+    __slots__ = ("group_id", "key_front", "tags", "topic", "topic_id")
 
     def __init__(self, group_id: str, topic: str, topic_id: Uuid) -> None:
         self.group_id = group_id
@@ -43,6 +48,7 @@ class GroupTopic:
         write_i16_be(out, i16(len(name)))
         out.write(name)
         self.key_front = out.getvalue()
+        self.tags = NO_TAGS if topic_id == ZERO_UUID else TOPIC_ID_TAG + topic_id
 
 
 @final
@@ -62,25 +68,38 @@ class CommitRecord(CoordinatorRecord):
 
     def encoded_key(self) -> bytes:
         out = BytesWriter()
-        out.write(self.of.key_front)
-        write_i32_be(out, i32(self.partition))
+        self._write_key(out)
         return out.getvalue()
 
     def encoded_value(self) -> bytes | None:
         out = BytesWriter()
+        self._write_value(out, self.metadata.encode())
+        return out.getvalue()
+
+    def add_to(self, batch: PlainBatch) -> None:
+        """Write into the batch directly, without a copy of the key and the value."""
+        metadata = self.metadata.encode()
+        key_size = PARTITION_SIZE + len(self.of.key_front)
+        value_size = VALUE_NUMBERS_SIZE + unsigned_varint_size(len(metadata) + 1) + len(metadata) + len(self.of.tags)
+        out = batch.start_record(varint_size(key_size) + key_size + varint_size(value_size) + value_size)
+        write_varint(out, key_size)
+        self._write_key(out)
+        write_varint(out, value_size)
+        self._write_value(out, metadata)
+        batch.end_record()
+
+    def _write_key(self, out: BytesWriter) -> None:
+        out.write(self.of.key_front)
+        write_i32_be(out, i32(self.partition))
+
+    def _write_value(self, out: BytesWriter, metadata: bytes) -> None:
         write_i16_be(out, OFFSET_COMMIT_VERSION)
         write_i64_be(out, self.offset)
         write_i32_be(out, i32(self.leader_epoch))
-        metadata = self.metadata.encode()
         write_unsigned_varint(out, len(metadata) + 1)
         out.write(metadata)
         write_i64_be(out, self.timestamp_ms)
-        if self.of.topic_id == ZERO_UUID:
-            out.append(0)
-        else:
-            out.write(TOPIC_ID_TAG)
-            out.write(self.of.topic_id)
-        return out.getvalue()
+        out.write(self.of.tags)
 
     def committed_at(self, record_offset: i64) -> CommittedOffset:
         """Return the committed offset for this record, written at `record_offset`."""

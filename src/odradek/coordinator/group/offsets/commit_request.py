@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Final, final
 
 from librt.strings import read_i16_be, read_i32_be, read_i64_be
-from mypy_extensions import i64
+from mypy_extensions import i64, mypyc_attr
 
 from odradek.base.compiled_constants import ZERO_UUID
 from odradek.base.error_codes import ErrorCode
@@ -29,6 +29,7 @@ UUID_SIZE: Final[i64] = 16
 
 
 @final
+@mypyc_attr(acyclic=True)
 class CommitPartition:
     """The offset to commit for one partition."""
 
