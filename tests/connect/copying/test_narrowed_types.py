@@ -16,6 +16,8 @@ MIGRATIONS = {
     "key_numeric": ("id", "bigint", "numeric(10,0)"),
     "key_exact": ("id", "double precision", "numeric(10,2)"),
     "key_scale": ("id", "numeric(10,2)", "numeric(10,1)"),
+    "key_precision": ("id", "numeric(45,1)", "numeric(12,1)"),
+    "key_widened": ("id", "numeric(10,1)", "numeric(45,1)"),
     "value_int": ("amount", "bigint", "int"),
     "value_exact": ("amount", "double precision", "numeric(10,2)"),
     "value_scale": ("amount", "numeric(10,2)", "numeric(10,1)"),
@@ -46,7 +48,7 @@ def check_readers(stack, source, sink, target):
         query = f"SELECT id::text, amount::text FROM {table}"
         sink.await_equal(source, target, query)
         assert sorted(stack.sql(f"SELECT id::text, amount::text FROM {source.name}.{table}")) == source.rows(query), table
-    sink.await_status("RUNNING")
+    sink.await_status("streaming")
     assert sink.differences() == {}
 
 

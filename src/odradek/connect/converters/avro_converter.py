@@ -16,7 +16,7 @@ from odradek.connect.converters.avro_schemas import (
     has_only_wide_decimals,
     map_rule,
 )
-from odradek.connect.converters.registry_converter import SCHEMAS_MAX, Decoder, RegistryConverter, connect_decoder
+from odradek.connect.converters.registry_converter import SCHEMAS_MAX, Decoder, RegistryConverter, connect_decoder, converter_error
 from odradek.connect.converters.registry_settings import RegistrySettings
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.schema import Schema
@@ -28,7 +28,7 @@ from odradek.serde.avro_batch_encoder import Batch, BatchEncoder, RecordColumns
 from odradek.serde.avro_parsing import parse_avro
 from odradek.serde.avro_serde import AvroSerde
 from odradek.serde.bounded_cache import BoundedCache
-from odradek.serde.errors import refusal_error
+from odradek.serde.errors import SerdeError, refusal_error
 from odradek.serde.formats.codec import Decoding, Serde, open_codec
 from odradek.serde.registered_schema import Refusal
 from odradek.serde.registry_client import registry_path, schema_in_response
@@ -63,6 +63,13 @@ class AvroConverter(RegistryConverter):
         if known is None or known[0] is not schema:
             known = self._batch_writers[topic] = schema, self._new_batch_writer(topic, sample, schema)
         return known[1]
+
+    def written_schema(self, topic: str, schema: Schema) -> Any:
+        """Return the Avro schema of the topic's records, as JSON data. Raises RetriableError and DataError."""
+        try:
+            return self._avro_schema(topic, schema)
+        except SerdeError as error:
+            raise converter_error(error) from error
 
     def _new_batch_writer(self, topic: str, sample: Any, schema: Schema) -> BatchWriter | None:
         # Other schemas have special cases for tombstones, mere bytes and subject names.

@@ -36,6 +36,7 @@ from odradek.connect.cdc.repair.progress import Progress
 from odradek.connect.cdc.repair.state import OWN_TOPIC
 from odradek.connect.cdc.repair.structure_limits import fitted_table, fitted_view
 from odradek.connect.cdc.repair.topics import next_records
+from odradek.connect.converters.avro_converter import AvroConverter
 from odradek.connect.converters.avro_schemas import avro_of
 from odradek.connect.core.offset_entries import partition_of
 from odradek.connect.data.errors import DataError
@@ -290,7 +291,7 @@ class CatalogTopic:
             table = replace(table, identity=_identity(_details(shape), ()))
             try:
                 builder = self._capture.builder(shape.table)
-                table = _with_columns(table, _details(shape), builder)
+                table = _with_columns(table, _details(shape), builder, self._key_schema(builder))
             except (ConnectError, DataError, UnreadableTable) as error:
                 table = replace(table, problem=str(error))
             else:
@@ -298,6 +299,13 @@ class CatalogTopic:
                 version = None if is_outdated and not shape.problem else version
             descriptions[name] = _Description(version, table)
         return descriptions
+
+    def _key_schema(self, builder: ChangeEvents) -> str:
+        """A sink takes a key with any other schema for a former key, so even a decimal's precision must be that of the records."""
+        converter, _ = self._parts.outlet.converters
+        assert isinstance(converter, AvroConverter), "a catalog requires it"
+        assert builder.key_schema is not None, "a table without a primary key has row keys"
+        return json.dumps(converter.written_schema(builder.topic, builder.key_schema))
 
 
 def _with_structure(table: CatalogTable, current: TableStructure | None, published: CatalogTable | None) -> CatalogTable:
@@ -317,7 +325,7 @@ def _details(shape: Shape) -> Details:
     return shape.details
 
 
-def _with_columns(table: CatalogTable, details: Details, builder: ChangeEvents) -> CatalogTable:
+def _with_columns(table: CatalogTable, details: Details, builder: ChangeEvents, key_schema: str) -> CatalogTable:
     assert builder.key_schema is not None, "a table without a primary key has row keys"
     columns = [
         CatalogColumn(name, builder.field_names.get(name, name), declaration, details.column_problems.get(name, ""))
@@ -329,7 +337,7 @@ def _with_columns(table: CatalogTable, details: Details, builder: ChangeEvents) 
         problem=builder.exposure,
         columns=tuple(columns),
         key=tuple(field.name for field in builder.key_schema.fields),
-        key_schema=json.dumps(avro_of(builder.key_schema)),
+        key_schema=key_schema,
         value_schema=json.dumps(avro_of(builder.schema)),
         source_types=builder.source_types(),
         children=tuple(details.children),
