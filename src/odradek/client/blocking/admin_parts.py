@@ -125,6 +125,7 @@ class Standby(_Part):
     status = blocking(standby.Standby.status)
     promote = blocking(standby.Standby.promote)
     cancel_promotion = blocking(standby.Standby.cancel_promotion)
+    forget_backup = blocking(standby.Standby.forget_backup)
     follow = blocking(standby.Standby.follow)
     remove = blocking(standby.Standby.remove)
     saved = blocking(standby.Standby.saved)
