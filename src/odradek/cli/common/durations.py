@@ -7,9 +7,9 @@ misread requires a unit.
 from __future__ import annotations
 
 import argparse
+import datetime
 import re
 from collections.abc import Callable
-from datetime import UTC, datetime
 from typing import Final
 
 _MS_BY_UNIT: Final = {"ms": 1, "s": 1_000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
@@ -42,19 +42,19 @@ duration_ms: Final = span_type(unit="s")
 def timestamp_ms(text: str) -> int:
     """Parse an ISO 8601 datetime to epoch milliseconds. Without a zone it is UTC, as in Kafka's tools."""
     try:
-        moment = datetime.fromisoformat(text)
+        moment = datetime.datetime.fromisoformat(text)
     except ValueError:
         raise argparse.ArgumentTypeError(
             f"{text!r} is not a timestamp; use 2026-01-31T12:00:00, with Z or +01:00 for a time zone"
         ) from None
-    return round((moment if moment.tzinfo is not None else moment.replace(tzinfo=UTC)).timestamp() * 1_000)
+    return round((moment if moment.tzinfo is not None else moment.replace(tzinfo=datetime.UTC)).timestamp() * 1_000)
 
 
 def iso_text(moment_ms: int) -> str:
     """Format a timestamp as ISO 8601 in UTC."""
-    return datetime.fromtimestamp(moment_ms / 1_000, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    return datetime.datetime.fromtimestamp(moment_ms / 1_000, datetime.UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
 def local_text(moment_ms: int) -> str:
     """Format a timestamp in local time for display."""
-    return datetime.fromtimestamp(moment_ms / 1_000).isoformat(sep=" ", timespec="seconds")
+    return datetime.datetime.fromtimestamp(moment_ms / 1_000).isoformat(sep=" ", timespec="seconds")
