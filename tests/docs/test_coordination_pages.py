@@ -26,6 +26,7 @@ from tests.support.odradek_node import OdradekNode
 PROJECT: Final = Path(__file__).resolve().parents[2]
 DOCS: Final = PROJECT / "docs"
 GROUPS, TRANSACTIONS = "consumer-groups.md", "transactions.md"
+ERROR_HEADINGS: Final = {GROUPS: "Consumer groups", TRANSACTIONS: "Transactions"}
 SECONDS_MAX: Final = 60
 ADDRESS: Final = "127.0.0.1:9092"
 PRINTED: Final = {
@@ -74,13 +75,16 @@ def test_programs_and_commands_of_the_page_run(page: str, node: OdradekNode) -> 
     assert sorted(printed) == PRINTED[page]
 
 
+def error_section(page: str) -> str:
+    """The section of the page of messages that explains this page's error codes."""
+    _, section = text_of("reference/messages.md").split(f"### {ERROR_HEADINGS[page]}\n")
+    return section.partition("\n#")[0]
+
+
 def errors_in_table(page: str) -> set[str]:
     """The first column of a table of errors."""
-    return {
-        name
-        for row in re.findall(r"^\| (`[A-Z_`, ]+`) \|", guide_and_reference(page), re.MULTILINE)
-        for name in re.findall(r"[A-Z_]+", row)
-    }
+    rows = re.findall(r"^\| (`[A-Z_`, ]+`) \|", error_section(page), re.MULTILINE)
+    return {name for row in rows for name in re.findall(r"[A-Z_]+", row)}
 
 
 @pytest.mark.parametrize(
@@ -124,7 +128,8 @@ def test_settings_of_the_broker_that_the_page_names_exist(page: str) -> None:
         "transaction.abort.",
         "transactional.id.",
     )
-    named = {name for name in re.findall(r"`([a-z][a-z.]+)`", guide_and_reference(page)) if name.startswith(prefixes)}
+    text = guide_and_reference(page) + error_section(page)
+    named = {name for name in re.findall(r"`([a-z][a-z.]+)`", text) if name.startswith(prefixes)}
     assert named
 
     assert named - known == set()
