@@ -61,6 +61,9 @@ class EndlessSession:
         self.permissions = Permissions(SimpleNamespace(access=Access()), caller)
         return self
 
+    def processing_log_names(self):
+        return []
+
     def new_transaction(self):
         return Transaction(SimpleNamespace(cluster=None, settings=self.settings), None, None, self.permissions)
 
