@@ -43,6 +43,13 @@ def monotonic_ms_of(clock: Clock) -> int:
     return clock.monotonic_ms()
 
 
+def now_ms_of(clock: Clock) -> int:
+    """`clock.now_ms()` for compiled callers, like `monotonic_ms_of`."""
+    if isinstance(clock, SystemClock):
+        return clock.now_ms()
+    return clock.now_ms()
+
+
 class ManualClock:
     """A clock that tests advance manually."""
 

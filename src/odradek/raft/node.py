@@ -225,7 +225,7 @@ class RaftNode:
         deadlines = [role.deadline_ms(), asking.next_due_ms(self._replica)]
         if isinstance(role, Leader):
             deadlines.append(self._quorum_deadline_ms(role))
-        return min((deadline for deadline in deadlines if deadline is not None), default=None)
+        return min([deadline for deadline in deadlines if deadline is not None], default=None)
 
     def step(self, event: Event, now_ms: int) -> list[Effect]:
         """Handle one event and return its effects in order.

@@ -50,8 +50,12 @@ def send_due(replica: Replica, now_ms: int) -> None:
 
 def next_due_ms(replica: Replica) -> int | None:
     """Return when `send_due` next has work if no other event occurs, or None."""
-    all_due_ms = [_due_ms(replica, peer.key) for peer in _peers(replica)]
-    return min((due_ms for due_ms in all_due_ms if due_ms is not None), default=None)
+    earliest_ms: int | None = None
+    for peer in _peers(replica):
+        due_ms = _due_ms(replica, peer.key)
+        if due_ms is not None and (earliest_ms is None or due_ms < earliest_ms):
+            earliest_ms = due_ms
+    return earliest_ms
 
 
 def _due_ms(replica: Replica, peer: VoterKey) -> int | None:

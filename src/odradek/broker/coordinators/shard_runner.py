@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Final, Generic, TypeVar
 
-from odradek.base.clock import Clock, monotonic_ms_of
+from odradek.base.clock import Clock, monotonic_ms_of, now_ms_of
 from odradek.base.compiled_constants import NO_ERROR
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import CorruptRecords, RequestRefused, StorageFailure
@@ -451,7 +451,7 @@ class ShardRunner(Generic[AnyShard]):
         return decided_ms + self._parts.commit_timeout_ms()
 
     def _now(self) -> Moment:
-        return Moment(self._parts.clock.now_ms(), monotonic_ms_of(self._parts.clock))
+        return Moment(now_ms_of(self._parts.clock), monotonic_ms_of(self._parts.clock))
 
 
 class _Waiting:

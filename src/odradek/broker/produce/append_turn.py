@@ -21,7 +21,7 @@ from typing import final
 
 from mypy_extensions import i64
 
-from odradek.base.clock import Clock
+from odradek.base.clock import Clock, monotonic_ms_of
 from odradek.base.errors import StorageFailure
 from odradek.broker.logs.group_commit import GroupCommit, Outcome
 from odradek.broker.produce.queued_response import DISK_WAIT_MS, leave_or_wait
@@ -177,12 +177,14 @@ class AppendTurn:
                     log.exception("post-write callback failed")
             is_over = is_over and not self._dirty and not self._is_look_due
         # Responses that were queued meanwhile without staging anything are all errors.
-        self._responses.clear()
+        if self._responses:
+            self._responses.clear()
 
     def _write_all(self) -> None:
         if not self._dirty:
             # Nothing was staged and no batch was a duplicate, so every response is an error.
-            self._responses.clear()
+            if self._responses:
+                self._responses.clear()
             return
         dirty, self._dirty = self._dirty, {}
         responses, self._responses = self._responses, []
@@ -205,7 +207,7 @@ class AppendTurn:
         finally:
             self._purgatory.resume()
         if is_waiting or to_flush:
-            leave_or_wait(responses, self._purgatory, self._clock.monotonic_ms())
+            leave_or_wait(responses, self._purgatory, monotonic_ms_of(self._clock))
         if to_flush:
             self._group_commit.commit(to_flush, _flushed(list(to_flush)))
 

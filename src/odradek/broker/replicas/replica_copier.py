@@ -233,13 +233,13 @@ class ReplicaCopier:
             self._session.delay(followed, now_ms)
             return
         followed.leader_high_watermark = fetched.high_watermark
-        if fetched.end > fetched.start and not partition.admit_write(int(fetched.end - fetched.start)):
+        if fetched.end == fetched.start:
+            self._finish(followed, partition, fetched, now_ms, frame)
+            return
+        if not partition.admit_write(int(fetched.end - fetched.start)):
             fetched.end = fetched.start
             self._finish(followed, partition, fetched, now_ms, frame)
             self._session.hold(followed, now_ms + (WITHDRAWN_MS if partition.is_withdrawn else NO_SPACE_MS))
-            return
-        if fetched.end == fetched.start:
-            self._finish(followed, partition, fetched, now_ms, frame)
             return
         large_writes, disk = self._large_writes, partition.log.location.disk.health
         if large_writes is None or not large_writes.is_for_thread(partition.log, int(fetched.end - fetched.start)):

@@ -3,6 +3,8 @@
 A coordinator responds at the end of the turn in which the request arrived, once its records are written. A task would resume only in the
 next turn. The handler's coroutine is therefore driven manually (`broker.requests.same_turn`): it runs until it awaits a `Later`, and
 resumes as soon as the value is set. Inside a task, a `Later` is awaited like a future.
+
+mypyc compiles this module.
 """
 
 from __future__ import annotations

@@ -40,8 +40,9 @@ def are_well_formed(batches: Sequence[AcknowledgementBatch], *, may_renew: bool)
             return False
         if len(types) != 1 and len(types) != batch.last_offset - batch.first_offset + 1:
             return False
-        if min(types) < GAP or max(types) > type_max:
-            return False
+        for acknowledge_type in types:
+            if not GAP <= acknowledge_type <= type_max:
+                return False
         if batch.is_unseen and types != [RELEASE]:
             return False
         previous_offset = batch.last_offset

@@ -1,14 +1,13 @@
-"""A log's directory and partition, and the resources that it shares with the node's other logs."""
+"""A log's directory and partition, and the resources that it shares with the node's other logs. mypyc compiles this module."""
 
 from __future__ import annotations
 
 import random
 from collections.abc import Callable
-from dataclasses import field
+from dataclasses import dataclass, field
 
 from odradek.base.clock import Clock
 from odradek.base.identifiers import TopicPartition
-from odradek.base.quick_dataclass import dataclass
 from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.storage.files.delayed_deletions import DelayedDeletions
 from odradek.storage.files.disk_health import DiskHealth

@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import final
 
+from odradek.base.clock import now_ms_of
 from odradek.base.error_numbers import INVALID_PRODUCER_EPOCH, TRANSACTION_COORDINATOR_FENCED
 from odradek.base.errors import CorruptRecords, StorageFailure
 from odradek.config.topic.log_configuration import LogConfiguration, TimestampType
@@ -193,7 +194,7 @@ class LogWriter:
             header.size,
             self.tail.segment_bytes,
             self.tail.segment_ms,
-            self._location.clock.now_ms(),
+            now_ms_of(self._location.clock),
         )
         if due:
             # A compacted log has offset gaps. They stay inside a segment, because recovery takes a gap between two for lost records.
