@@ -15,6 +15,8 @@ LIMITS = {
 TYPES = every_type.POSTGRES | {"timestamptz[]": words("{2020-01-01,infinity}|{2020-01-01,NULL}")}
 NAMES = ("_id", "a.b", "select", "Mixed Case", "it's", 'q"`', "名前", "a:b", "_version", "order")
 KEY_TEXTS = texts("a", "A", "a ", "a:b", "\\N", "", "Žižkov 🦆", "it's")
+# Consecutive seeds take turns.
+KEY_TYPES = ("int", "numeric(12, 2)", "int", "numeric(10, 0)")
 WIDER = {
     "smallint": "int",
     "int": "bigint",
@@ -81,7 +83,8 @@ class Generator:
     def _create(self):
         columns = ", ".join(f"{quoted(name)} {kind}" for name, kind in self.columns.items())
         keys = f"{self._primary_key()}, FOREIGN KEY (boss) REFERENCES {self.table} (code) ON DELETE {self._delete_action}"
-        return f"CREATE TABLE {self.table} ({self.key} int, tag varchar(40) NOT NULL, n int, {FIXED_COLUMNS}, {columns}, {keys})"
+        key_type = KEY_TYPES[self.seed % len(KEY_TYPES)]
+        return f"CREATE TABLE {self.table} ({self.key} {key_type}, tag varchar(40) NOT NULL, n int, {FIXED_COLUMNS}, {columns}, {keys})"
 
     def _insert(self, row_count):
         def row():
