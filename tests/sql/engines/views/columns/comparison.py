@@ -34,7 +34,7 @@ from odradek.sql.language.types.sql_types import HEADERS_TYPE
 from odradek.sql.runtime.ddl.commands import plan_command
 from odradek.sql.runtime.ddl.view_query import ViewQueryPlan
 from odradek.sql.runtime.server.settings import VIEW_SETTINGS, SqlSettings
-from odradek.streams.errors import ProcessingError
+from odradek.streams.errors import ProcessingError, SerializationError
 from tests.sql.engines.views.columns.queries import Queries
 from tests.sql.engines.views.columns.records import generate_topics
 from tests.sql.engines.views.columns.runs import Run
@@ -122,7 +122,7 @@ class Case:
             run = Run(application, self._topics, self._partitions | {sink.name: sink.partitions}, self.seed)
             try:
                 run.finish(2_000 if self.is_large else 100)
-            except ProcessingError as error:
+            except (ProcessingError, SerializationError) as error:
                 return {"failure": repr(error.__cause__)}
         counts["kills"] += run.kill_count * uses_columns
         counts["entries of the processing log"] += sum(map(len, run.failures.values())) * uses_columns
