@@ -30,8 +30,8 @@ from odradek.client.blocking import Admin
 
 TIMED_ROUNDS: Final = 3
 LARGE_FACTOR: Final = 10
-# The JVM runs these loads once before any measurement. Between them, they use Flink's source, JSON, RocksDB and sink.
-WARM_UP_LOADS: Final = ("visitors", "latest")
+# The JVM runs each query once before any measurement. These loads only repeat the query of another.
+WITHOUT_WARM_UP: Final = ("large", "two-servers", "steady-100", "steady-1000")
 # If one of several servers uses less of their CPU time, they have not shared the view.
 SERVER_SHARE_MIN: Final = 0.25
 
@@ -168,7 +168,8 @@ def main() -> int:
             views = partial(view, broker, directory)
             flink = partial(flink_job, broker, jvm)
             if not options.quick:
-                flink_peaks_mib += [measure(broker, flink, name, "warm-up", sizes).peak_mib for name in WARM_UP_LOADS]
+                warm_ups = [name for name in LOADS if name not in WITHOUT_WARM_UP]
+                flink_peaks_mib += [measure(broker, flink, name, "warm-up", sizes).peak_mib for name in warm_ups]
             for name in dict.fromkeys(options.loads):
                 results[name] = measure(broker, views, name, "view", sizes), measure(broker, flink, name, "flink", sizes)
                 flink_peaks_mib.append(results[name][1].peak_mib)

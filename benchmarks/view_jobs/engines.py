@@ -16,7 +16,9 @@ from benchmarks.streams import program
 from benchmarks.topics import create_topic
 from benchmarks.view_jobs.job import Input, Job
 from examples.run import install
+from odradek.client.blocking import Admin
 from odradek.sql import connect
+from tests.support.polling import wait_until
 from tests.support.sql_server import ServerProcess
 
 FLINK_HEAP_MIB: Final = 512
@@ -60,7 +62,21 @@ def view(broker: Broker, directory: Path, job: Job, prefix: str, backend: str = 
                 sql.execute(f"CREATE STREAM {source.name} ({source.columns}) WITH ({properties})")
         properties = f"KAFKA_TOPIC='{prefix}result', PARTITIONS={job.result_partition_count}"
         sql.execute(f"CREATE MATERIALIZED VIEW job WITH ({properties}) AS {job.query}")
+        if job.server_count > 1:
+            _wait_for_servers(broker, prefix, job.server_count)
         yield [server.process.pid for server in servers]
+
+
+def _wait_for_servers(broker: Broker, service_id: str, server_count: int) -> None:
+    """A server that joins after the first backlog would get its tasks only after it has restored their state."""
+    with Admin(broker.address) as admin:
+
+        def is_shared() -> bool:
+            group_ids = [group.group_id for group in admin.list_groups(states=["Stable"]) if service_id in group.group_id]
+            groups = admin.describe_groups(group_ids).done.values()
+            return any(sum(bool(member.assignment) for member in group.members) >= server_count for group in groups)
+
+        wait_until(is_shared, "every server to have a task of the view")
 
 
 @contextmanager
