@@ -72,7 +72,18 @@ def _denied_topics(node: Node, names: Sequence[str], context: RequestContext) ->
 
 
 async def _create(node: Node, topics: Sequence[InternalTopic], wait_ms: int, context: RequestContext) -> Mapping[str, str]:
-    """Send CreateTopics as the member's principal, and return the error message of each topic that failed."""
+    """Return the error message of each topic that failed within `wait_ms`."""
+    try:
+        async with asyncio.timeout(wait_ms / 1000):
+            # Cancelling would withdraw the request, so a controller that stays busy would never create the topics.
+            return await asyncio.shield(_request_creation(node, topics, context))
+    except TimeoutError:
+        # The controller may still create the topics. If it does not, the next attempt does.
+        return {}
+
+
+async def _request_creation(node: Node, topics: Sequence[InternalTopic], context: RequestContext) -> Mapping[str, str]:
+    """Send CreateTopics as the member's principal. A rejection is returned, because nobody may be waiting for an exception."""
     creatable = [
         CreatableTopic(
             name=topic.name,
@@ -83,12 +94,7 @@ async def _create(node: Node, topics: Sequence[InternalTopic], wait_ms: int, con
         for topic in topics
     ]
     try:
-        async with asyncio.timeout(wait_ms / 1000):
-            # Cancelling would withdraw the request, so a controller that stays busy would never create the topics.
-            response = await asyncio.shield(forwarding.handle(node, CreateTopicsRequest(topics=creatable), _as_create_topics(context)))
-    except TimeoutError:
-        # The controller may still create the topics. If it does not, the next attempt does.
-        return {}
+        response = await forwarding.handle(node, CreateTopicsRequest(topics=creatable), _as_create_topics(context))
     except RequestRefused as refused:
         return {topic.name: str(refused) for topic in topics}
     return {
