@@ -31,7 +31,7 @@ class Loss(NamedTuple):
 FAMILIES: Final = (
     Family("Python client, CPU per record", "confluent-kafka", "| Call |", "÷ confluent-kafka", "lower"),
     Family("Streams, records per CPU second", "Kafka Streams", "| Job | Streams |", "Streams", "higher"),
-    Family("Views of topics, changes per CPU second", "Flink SQL", "| Query | View, changes", "Ratio", "higher"),
+    Family("Views of topics, records per CPU second", "Flink SQL", "| Load | View, records", "Ratio", "higher"),
     Family("Reads of a view, CPU", "PostgreSQL", "| Read | Statement |", "Odradek ÷ PostgreSQL", "lower"),
     Family("Following a database", "PostgreSQL's logical replication", "| Phase | Odradek | Peer |", "Ratio", "lower"),
     Family("Small reads of a followed database, CPU", "PostgreSQL", "| Statement | Simple |", "Prepared", "lower"),
