@@ -42,7 +42,7 @@ def offsets_for(checkpoint: Checkpoint, logs: Iterable[Log]) -> dict[TopicPartit
         case Checkpoint.RECOVERY_POINTS:
             return {held.topic_partition: _recovery_point_of(held) for held in logs}
         case Checkpoint.LOG_STARTS:
-            return {held.topic_partition: held.log_start_offset for held in logs if _needs_start_entry(held)}
+            return {held.topic_partition: held.log_start_offset for held in logs if not held.is_log_start_in_names}
         case Checkpoint.HIGH_WATERMARKS:
             return {held.topic_partition: held.high_watermark for held in logs}
         case Checkpoint.FIRST_DIRTY_OFFSETS:
@@ -51,11 +51,6 @@ def offsets_for(checkpoint: Checkpoint, logs: Iterable[Log]) -> dict[TopicPartit
             return {held.topic_partition: offset for held in logs if (offset := min(int(held.tail.unchecked_offset), held.high_watermark))}
         case _:
             assert_never(checkpoint)
-
-
-def _needs_start_entry(held: Log) -> bool:
-    """A topic can become tiered while the node is down. Its log then starts at its entry, or at 0, and not at its first segment."""
-    return held.log_start_offset > 0 or not held.is_log_start_in_names
 
 
 def _recovery_point_of(held: Log) -> int:
