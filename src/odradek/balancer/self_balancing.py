@@ -159,7 +159,7 @@ class SelfBalancer:
         missing = [one for one in self._down_since_ms if one in registered and one in cluster.holders]
         total = len(cluster.brokers.live) + len(missing)
         if 100 * len(missing) > policy.down_percentage_max * total:
-            down_ms = now_ms - min(self._down_since_ms[one] for one in missing)
+            down_ms = now_ms - min(self._down_since_ms[broker_id] for broker_id in missing)
             may_be_restarting = down_ms < min(RESTART_MS, policy.broker_timeout_ms)
             return Actions(obstacle=None if may_be_restarting else f"{len(missing)} of {total} brokers are down")
         gone = {

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Final
+from collections.abc import Mapping
+from typing import Any, Final
 
 import pyarrow as pa
 
@@ -25,12 +25,13 @@ def has_schema_ids(records: pa.Table) -> bool:
     """Whether most of the first values name a schema. `records` has the raw columns."""
     present = records.select(["value", "headers"]).filter(records["value"].is_valid())
     sample = present.slice(0, SAMPLE_VALUES_MAX).to_pylist()
-    found = [_has_schema_id(row["value"], [Header(one["key"], one["value"]) for one in row["headers"] or ()]) for row in sample]
+    found = [_has_schema_id(row) for row in sample]
     # Kafka's LongSerializer also writes a leading zero.
     are_longs = all(len(row["value"]) == _LONG_SIZE and row["value"][0] == 0 for row in sample)
     return 2 * sum(found) > len(sample) and not are_longs
 
 
-def _has_schema_id(value: bytes, headers: Sequence[Header]) -> bool:
-    frame = find_frame(value, headers, is_key=False)
+def _has_schema_id(row: Mapping[str, Any]) -> bool:
+    headers = [Header(header["key"], header["value"]) for header in row["headers"] or ()]
+    frame = find_frame(row["value"], headers, is_key=False)
     return frame is not None and frame.schema_id != 0
