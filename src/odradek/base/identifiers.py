@@ -6,11 +6,13 @@ which hash and compare quickly and need no conversion in the codec.
 
 from __future__ import annotations
 
-import random
 from base64 import urlsafe_b64decode, urlsafe_b64encode
-from typing import Final, NewType
+from typing import TYPE_CHECKING, Final, NewType
 
 from odradek.base.quick_tuple import NamedTuple
+
+if TYPE_CHECKING:
+    import random
 
 NodeId = NewType("NodeId", int)
 Uuid = NewType("Uuid", bytes)
