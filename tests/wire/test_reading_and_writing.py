@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from array import array
+from collections import UserString
 from collections.abc import Callable
 
 import pytest
@@ -114,6 +116,45 @@ def test_elements_of_fixed_size_read_back() -> None:
     assert reading.read_int32_elements(data, 4, 2) == ([4, -5], 12)
     assert reading.read_int64_elements(data, 12, 1) == ([1 << 40], 20)
     assert reading.read_uuid_elements(data, 20, 1) == ([Uuid(bytes(range(16)))], 36)
+
+
+@pytest.mark.parametrize(("write", "read", "expected"), STRING_FORMS)
+def test_string_writer_accepts_any_object_that_encodes(write, read, expected):
+    out = bytearray()
+
+    write(out, UserString("hi"))
+
+    assert out.hex() == expected
+
+
+@pytest.mark.parametrize(
+    ("write", "expected"), [(writing.write_string_elements, "00026869"), (writing.write_compact_string_elements, "036869")]
+)
+def test_string_elements_can_be_any_objects_that_encode(write, expected):
+    out = bytearray()
+
+    write(out, [UserString("hi")])
+
+    assert out.hex() == expected
+
+
+@pytest.mark.parametrize(("write", "read", "expected"), BYTES_FORMS)
+def test_bytes_writer_accepts_any_buffer(write, read, expected):
+    out = bytearray()
+
+    write(out, array("B", b"hi"))
+
+    assert out.hex() == expected
+
+
+@pytest.mark.parametrize("buffer_type", [bytes, bytearray, memoryview])
+def test_uuid_elements_can_be_any_buffers(buffer_type):
+    uuid = bytes(range(16))
+    out = bytearray()
+
+    writing.write_uuid_elements(out, [buffer_type(uuid)])
+
+    assert out == uuid
 
 
 def test_uuid_of_another_size_is_not_written() -> None:

@@ -32,7 +32,8 @@ from odradek.broker.handlers.signature import Handler
 from odradek.broker.node import Node
 from odradek.broker.requests.context import RequestContext, context_of
 from odradek.broker.requests.frame_path import LARGE_REQUEST_SIZE_MIN, FramePath
-from odradek.broker.requests.large_responses import is_large, with_encoded_arrays
+from odradek.broker.requests.large_responses import with_encoded_arrays
+from odradek.broker.requests.message_size import is_large
 from odradek.broker.requests.named_things import NamesLimit
 from odradek.broker.requests.response_errors import report_errors
 from odradek.broker.requests.response_frame import encode_response

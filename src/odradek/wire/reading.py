@@ -3,46 +3,25 @@
 Each reader takes the frame and a position, and returns the value and the next position. Lengths are checked against the remaining bytes
 before any allocation, so decoding takes at most a small multiple of the frame's size in memory. Invalid UTF-8 raises `UnicodeDecodeError`,
 and a truncated fixed-size number raises `struct.error`. A message's `decode` converts both to `ProtocolViolation` (`wire.refusals`).
+
+mypyc compiles this module.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from struct import Struct, unpack_from
+from typing import Final
 
 from odradek.base.errors import ProtocolViolation
 from odradek.base.identifiers import UUID_SIZE, Uuid
-from odradek.wire.varint import read_unsigned_varint
+from odradek.wire.limited_frame import LimitedFrame
+from odradek.wire.varint import Buffer, read_unsigned_varint
 
 # Kafka rejects longer strings in both encodings, although the compact one could represent them.
-STRING_SIZE_MAX = 32_767
+STRING_SIZE_MAX: Final = 32_767
 
-_INT16 = Struct(">h")
-_INT32 = Struct(">i")
-
-
-class LimitedFrame(bytes):
-    """A frame with a limit on the objects that decoding it may create. It can be decoded once.
-
-    Array elements and tagged fields count. The limit is checked when a count is read, before anything is allocated.
-    """
-
-    array_max: int
-    entries_left: int
-    # Called with each count, so that a decoding thread can release the GIL regularly.
-    on_count: Callable[[int], None] | None = None
-
-    def spend(self, count: int) -> None:
-        """Raises TooManyEntries if `count` more entries exceed a limit."""
-        self.entries_left -= count
-        if count > self.array_max or self.entries_left < 0:
-            raise TooManyEntries("it has too many entries")
-        if self.on_count is not None:
-            self.on_count(count)
-
-
-class TooManyEntries(ProtocolViolation):
-    """A `LimitedFrame` exceeds its limit."""
+_INT16: Final = Struct(">h")
+_INT32: Final = Struct(">i")
 
 
 def _truncated(position: int, size: int, length: int) -> ProtocolViolation:
@@ -53,17 +32,19 @@ def _null_refused(position: int) -> ProtocolViolation:
     return ProtocolViolation(f"null at {position} where a value is needed")
 
 
-def _string(data: bytes, position: int, size: int) -> tuple[str, int]:
+def _string(data: Buffer, position: int, size: int) -> tuple[str, int]:
     if size > STRING_SIZE_MAX:
         raise ProtocolViolation(f"a string of {size} bytes at {position}, at most {STRING_SIZE_MAX} are allowed")
     end = position + size
     if end > len(data):
         raise _truncated(position, size, len(data))
-    # The client passes fetch responses as memoryviews, which have no `decode`.
+    if isinstance(data, bytes):
+        return data[position:end].decode(), end
+    # A memoryview has no `decode`.
     return str(data[position:end], "utf-8"), end
 
 
-def read_string(data: bytes, position: int) -> tuple[str, int]:
+def read_string(data: Buffer, position: int) -> tuple[str, int]:
     """Read a string with an int16 length."""
     size: int = _INT16.unpack_from(data, position)[0]
     if size < 0:
@@ -71,7 +52,7 @@ def read_string(data: bytes, position: int) -> tuple[str, int]:
     return _string(data, position + 2, size)
 
 
-def read_nullable_string(data: bytes, position: int) -> tuple[str | None, int]:
+def read_nullable_string(data: Buffer, position: int) -> tuple[str | None, int]:
     """Read a string with an int16 length. A negative length is null."""
     size: int = _INT16.unpack_from(data, position)[0]
     if size < 0:
@@ -79,7 +60,7 @@ def read_nullable_string(data: bytes, position: int) -> tuple[str | None, int]:
     return _string(data, position + 2, size)
 
 
-def read_compact_string(data: bytes, position: int) -> tuple[str, int]:
+def read_compact_string(data: Buffer, position: int) -> tuple[str, int]:
     """Read a string prefixed with its length plus one as a varint."""
     size, position = read_unsigned_varint(data, position)
     if size == 0:
@@ -87,7 +68,7 @@ def read_compact_string(data: bytes, position: int) -> tuple[str, int]:
     return _string(data, position, size - 1)
 
 
-def read_compact_nullable_string(data: bytes, position: int) -> tuple[str | None, int]:
+def read_compact_nullable_string(data: Buffer, position: int) -> tuple[str | None, int]:
     """Read a string prefixed with its length plus one as a varint. Zero is null."""
     size, position = read_unsigned_varint(data, position)
     if size == 0:
@@ -95,14 +76,14 @@ def read_compact_nullable_string(data: bytes, position: int) -> tuple[str | None
     return _string(data, position, size - 1)
 
 
-def _bytes(data: bytes, position: int, size: int) -> tuple[bytes, int]:
+def _bytes(data: Buffer, position: int, size: int) -> tuple[Buffer, int]:
     end = position + size
     if end > len(data):
         raise _truncated(position, size, len(data))
     return data[position:end], end
 
 
-def read_bytes(data: bytes, position: int) -> tuple[bytes, int]:
+def read_bytes(data: Buffer, position: int) -> tuple[Buffer, int]:
     """Read a copy of bytes with an int32 length."""
     size: int = _INT32.unpack_from(data, position)[0]
     if size < 0:
@@ -110,7 +91,7 @@ def read_bytes(data: bytes, position: int) -> tuple[bytes, int]:
     return _bytes(data, position + 4, size)
 
 
-def read_nullable_bytes(data: bytes, position: int) -> tuple[bytes | None, int]:
+def read_nullable_bytes(data: Buffer, position: int) -> tuple[Buffer | None, int]:
     """Read bytes with an int32 length. A negative length is null."""
     size: int = _INT32.unpack_from(data, position)[0]
     if size < 0:
@@ -118,7 +99,7 @@ def read_nullable_bytes(data: bytes, position: int) -> tuple[bytes | None, int]:
     return _bytes(data, position + 4, size)
 
 
-def read_compact_bytes(data: bytes, position: int) -> tuple[bytes, int]:
+def read_compact_bytes(data: Buffer, position: int) -> tuple[Buffer, int]:
     """Read a copy of bytes prefixed with their length plus one as a varint."""
     size, position = read_unsigned_varint(data, position)
     if size == 0:
@@ -126,7 +107,7 @@ def read_compact_bytes(data: bytes, position: int) -> tuple[bytes, int]:
     return _bytes(data, position, size - 1)
 
 
-def read_compact_nullable_bytes(data: bytes, position: int) -> tuple[bytes | None, int]:
+def read_compact_nullable_bytes(data: Buffer, position: int) -> tuple[Buffer | None, int]:
     """Read bytes prefixed with their length plus one as a varint. Zero is null."""
     size, position = read_unsigned_varint(data, position)
     if size == 0:
@@ -134,7 +115,7 @@ def read_compact_nullable_bytes(data: bytes, position: int) -> tuple[bytes | Non
     return _bytes(data, position, size - 1)
 
 
-def _check_count(data: bytes, position: int, count: int, element_size_min: int) -> None:
+def _check_count(data: Buffer, position: int, count: int, element_size_min: int) -> None:
     if count * element_size_min > len(data) - position:
         raise ProtocolViolation(
             f"{count} elements of at least {element_size_min} bytes declared at {position}, {len(data) - position} bytes are left"
@@ -143,7 +124,7 @@ def _check_count(data: bytes, position: int, count: int, element_size_min: int) 
         data.spend(count)
 
 
-def read_count(data: bytes, position: int, element_size_min: int) -> tuple[int, int]:
+def read_count(data: Buffer, position: int, element_size_min: int) -> tuple[int, int]:
     """The int32 count of an array whose elements take at least `element_size_min` bytes each."""
     count: int = _INT32.unpack_from(data, position)[0]
     if count < 0:
@@ -153,7 +134,7 @@ def read_count(data: bytes, position: int, element_size_min: int) -> tuple[int, 
     return count, position
 
 
-def read_nullable_count(data: bytes, position: int, element_size_min: int) -> tuple[int, int]:
+def read_nullable_count(data: Buffer, position: int, element_size_min: int) -> tuple[int, int]:
     """The int32 count of an array; -1 stands for null."""
     count: int = _INT32.unpack_from(data, position)[0]
     position += 4
@@ -163,7 +144,7 @@ def read_nullable_count(data: bytes, position: int, element_size_min: int) -> tu
     return count, position
 
 
-def read_compact_count(data: bytes, position: int, element_size_min: int) -> tuple[int, int]:
+def read_compact_count(data: Buffer, position: int, element_size_min: int) -> tuple[int, int]:
     """The count of an array, plus one, as a varint."""
     count, position = read_unsigned_varint(data, position)
     if count == 0:
@@ -172,7 +153,7 @@ def read_compact_count(data: bytes, position: int, element_size_min: int) -> tup
     return count - 1, position
 
 
-def read_compact_nullable_count(data: bytes, position: int, element_size_min: int) -> tuple[int, int]:
+def read_compact_nullable_count(data: Buffer, position: int, element_size_min: int) -> tuple[int, int]:
     """The count of an array, plus one, as a varint; -1 is returned for null."""
     count, position = read_unsigned_varint(data, position)
     if count == 0:
@@ -181,29 +162,29 @@ def read_compact_nullable_count(data: bytes, position: int, element_size_min: in
     return count - 1, position
 
 
-def read_int8_elements(data: bytes, position: int, count: int) -> tuple[list[int], int]:
+def read_int8_elements(data: Buffer, position: int, count: int) -> tuple[list[int], int]:
     """Read `count` int8 values. For all element readers, the caller has checked `count` against the remaining bytes."""
     return list(unpack_from(f">{count}b", data, position)), position + count
 
 
-def read_int16_elements(data: bytes, position: int, count: int) -> tuple[list[int], int]:
+def read_int16_elements(data: Buffer, position: int, count: int) -> tuple[list[int], int]:
     return list(unpack_from(f">{count}h", data, position)), position + 2 * count
 
 
-def read_int32_elements(data: bytes, position: int, count: int) -> tuple[list[int], int]:
+def read_int32_elements(data: Buffer, position: int, count: int) -> tuple[list[int], int]:
     return list(unpack_from(f">{count}i", data, position)), position + 4 * count
 
 
-def read_int64_elements(data: bytes, position: int, count: int) -> tuple[list[int], int]:
+def read_int64_elements(data: Buffer, position: int, count: int) -> tuple[list[int], int]:
     return list(unpack_from(f">{count}q", data, position)), position + 8 * count
 
 
-def read_uuid_elements(data: bytes, position: int, count: int) -> tuple[list[Uuid], int]:
+def read_uuid_elements(data: Buffer, position: int, count: int) -> tuple[list[Uuid], int]:
     end = position + UUID_SIZE * count
-    return [Uuid(data[start : start + UUID_SIZE]) for start in range(position, end, UUID_SIZE)], end
+    return [Uuid(bytes(data[start : start + UUID_SIZE])) for start in range(position, end, UUID_SIZE)], end
 
 
-def read_string_elements(data: bytes, position: int, count: int) -> tuple[list[str], int]:
+def read_string_elements(data: Buffer, position: int, count: int) -> tuple[list[str], int]:
     """`count` strings with int16 lengths."""
     elements = []
     for _ in range(count):
@@ -212,7 +193,7 @@ def read_string_elements(data: bytes, position: int, count: int) -> tuple[list[s
     return elements, position
 
 
-def read_compact_string_elements(data: bytes, position: int, count: int) -> tuple[list[str], int]:
+def read_compact_string_elements(data: Buffer, position: int, count: int) -> tuple[list[str], int]:
     """`count` strings with varint lengths."""
     elements = []
     for _ in range(count):
@@ -221,7 +202,7 @@ def read_compact_string_elements(data: bytes, position: int, count: int) -> tupl
     return elements, position
 
 
-def read_tag(data: bytes, position: int) -> tuple[int, int, int]:
+def read_tag(data: Buffer, position: int) -> tuple[int, int, int]:
     """Read a tagged field's header. Return its tag and the start and end of its value, which is within the data."""
     if type(data) is LimitedFrame:
         data.spend(1)
@@ -233,7 +214,7 @@ def read_tag(data: bytes, position: int) -> tuple[int, int, int]:
     return tag, position, end
 
 
-def skip_tagged_fields(data: bytes, position: int) -> int:
+def skip_tagged_fields(data: Buffer, position: int) -> int:
     """Skip a section of unknown tagged fields (KIP-482) and return the position after it."""
     count, position = read_unsigned_varint(data, position)
     for _ in range(count):

@@ -3,23 +3,30 @@
 Kafka has three kinds (`ByteUtils.java`): unsigned 32-bit in flexible protocol versions, and zigzag 32-bit and 64-bit in record batches.
 Readers return the value and the next position. They never read past the longest valid encoding, so a run of 0xff bytes cannot produce an
 unbounded number.
+
+mypyc compiles this module.
 """
 
 from __future__ import annotations
 
+from typing import Any, Final, TypeAlias
+
 from odradek.base.errors import Misuse, ProtocolViolation
 
-UNSIGNED_VARINT_MAX = 0xFFFF_FFFF
+# Bytes, or a memoryview, which the client passes as bytes to avoid copying a fetch response. Compiled code would enforce `bytes`.
+Buffer: TypeAlias = Any
+
+UNSIGNED_VARINT_MAX: Final = 0xFFFF_FFFF
 
 
-def read_unsigned_varint(data: bytes, position: int) -> tuple[int, int]:
+def read_unsigned_varint(data: Buffer, position: int) -> tuple[int, int]:
     """Read an unsigned varint of at most five bytes. Return it and the next position.
 
     Raises:
         ProtocolViolation: the number is truncated or has more than 32 bits.
     """
     try:
-        byte = data[position]
+        byte: int = data[position]
         if byte < 0x80:
             return byte, position + 1
         value = byte & 0x7F
@@ -66,7 +73,7 @@ def unsigned_varint_size(value: int) -> int:
     return max(1, (value.bit_length() + 6) // 7)
 
 
-def read_varint(data: bytes, position: int) -> tuple[int, int]:
+def read_varint(data: Buffer, position: int) -> tuple[int, int]:
     """A zigzag number of 32 bits.
 
     Raises:
@@ -87,7 +94,7 @@ def write_varint(out: bytearray, value: int) -> None:
     write_unsigned_varint(out, (value << 1) ^ (value >> 31))
 
 
-def read_varlong(data: bytes, position: int) -> tuple[int, int]:
+def read_varlong(data: Buffer, position: int) -> tuple[int, int]:
     """A zigzag number of 64 bits, at most ten bytes long.
 
     Raises:
@@ -99,7 +106,7 @@ def read_varlong(data: bytes, position: int) -> tuple[int, int]:
     while True:
         if position >= len(data):
             raise ProtocolViolation(f"the data ends inside the variable-length number at {start}")
-        byte = data[position]
+        byte: int = data[position]
         position += 1
         if shift == 63 and byte > 1:
             raise ProtocolViolation(f"the variable-length number at {start} has more than 64 bits")

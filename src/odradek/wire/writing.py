@@ -2,37 +2,43 @@
 
 All writers append to a `bytearray`. They raise `Misuse` for a value that is too long, and for `None` in a field that is not nullable in
 this version.
+
+mypyc compiles this module.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence, Sized
 from struct import Struct, pack
+from typing import Any, Final, TypeAlias
 
 from odradek.base.errors import Misuse
-from odradek.base.identifiers import UUID_SIZE, Uuid
+from odradek.base.identifiers import UUID_SIZE
 from odradek.wire.reading import STRING_SIZE_MAX
-from odradek.wire.varint import write_unsigned_varint
+from odradek.wire.varint import Buffer, write_unsigned_varint
 
-_INT16 = Struct(">h")
-_INT32 = Struct(">i")
-_INT16_NULL = b"\xff\xff"
-_INT32_NULL = b"\xff\xff\xff\xff"
-_SIZE_MAX = 0x7FFF_FFFF
+# A `str`, or another object with `encode`, such as a `UserString` that an application passes as a name. Compiled code would enforce `str`.
+Text: TypeAlias = Any
+
+_INT16: Final = Struct(">h")
+_INT32: Final = Struct(">i")
+_INT16_NULL: Final = b"\xff\xff"
+_INT32_NULL: Final = b"\xff\xff\xff\xff"
 
 
 def _null_refused() -> Misuse:
     return Misuse("null in a field that cannot be null in this version")
 
 
-def _encoded(value: str) -> bytes:
-    encoded = value.encode()
+def _encoded(value: Text) -> bytes:
+    # Compiled code encodes a `str` without a method call.
+    encoded = value.encode() if isinstance(value, str) else bytes(value.encode())
     if len(encoded) > STRING_SIZE_MAX:
         raise Misuse(f"a string of {len(encoded)} bytes, at most {STRING_SIZE_MAX} are allowed")
     return encoded
 
 
-def write_string(out: bytearray, value: str | None) -> None:
+def write_string(out: bytearray, value: Text | None) -> None:
     """Append a string with an int16 length."""
     if value is None:
         raise _null_refused()
@@ -41,7 +47,7 @@ def write_string(out: bytearray, value: str | None) -> None:
     out += encoded
 
 
-def write_nullable_string(out: bytearray, value: str | None) -> None:
+def write_nullable_string(out: bytearray, value: Text | None) -> None:
     """Append a string with an int16 length, or -1 for null."""
     if value is None:
         out += _INT16_NULL
@@ -49,7 +55,7 @@ def write_nullable_string(out: bytearray, value: str | None) -> None:
         write_string(out, value)
 
 
-def write_compact_string(out: bytearray, value: str | None) -> None:
+def write_compact_string(out: bytearray, value: Text | None) -> None:
     """Append a string prefixed with its length plus one as a varint."""
     if value is None:
         raise _null_refused()
@@ -58,7 +64,7 @@ def write_compact_string(out: bytearray, value: str | None) -> None:
     out += encoded
 
 
-def write_compact_nullable_string(out: bytearray, value: str | None) -> None:
+def write_compact_nullable_string(out: bytearray, value: Text | None) -> None:
     """Append a string prefixed with its length plus one as a varint, or 0 for null."""
     if value is None:
         out.append(0)
@@ -66,7 +72,7 @@ def write_compact_nullable_string(out: bytearray, value: str | None) -> None:
         write_compact_string(out, value)
 
 
-def write_bytes(out: bytearray, value: bytes | bytearray | memoryview | None) -> None:
+def write_bytes(out: bytearray, value: Buffer | None) -> None:
     """Append bytes with an int32 length."""
     if value is None:
         raise _null_refused()
@@ -74,7 +80,7 @@ def write_bytes(out: bytearray, value: bytes | bytearray | memoryview | None) ->
     out += value
 
 
-def write_nullable_bytes(out: bytearray, value: bytes | bytearray | memoryview | None) -> None:
+def write_nullable_bytes(out: bytearray, value: Buffer | None) -> None:
     """Append bytes with an int32 length, or -1 for null."""
     if value is None:
         out += _INT32_NULL
@@ -82,7 +88,7 @@ def write_nullable_bytes(out: bytearray, value: bytes | bytearray | memoryview |
         write_bytes(out, value)
 
 
-def write_compact_bytes(out: bytearray, value: bytes | bytearray | memoryview | None) -> None:
+def write_compact_bytes(out: bytearray, value: Buffer | None) -> None:
     """Append bytes prefixed with their length plus one as a varint."""
     if value is None:
         raise _null_refused()
@@ -90,7 +96,7 @@ def write_compact_bytes(out: bytearray, value: bytes | bytearray | memoryview | 
     out += value
 
 
-def write_compact_nullable_bytes(out: bytearray, value: bytes | bytearray | memoryview | None) -> None:
+def write_compact_nullable_bytes(out: bytearray, value: Buffer | None) -> None:
     """Append bytes prefixed with their length plus one as a varint, or 0 for null."""
     if value is None:
         out.append(0)
@@ -145,20 +151,20 @@ def write_int64_elements(out: bytearray, elements: Sequence[int]) -> None:
     out += pack(f">{len(elements)}q", *elements)
 
 
-def write_uuid_elements(out: bytearray, elements: Sequence[Uuid]) -> None:
+def write_uuid_elements(out: bytearray, elements: Sequence[Buffer]) -> None:
     for element in elements:
         if len(element) != UUID_SIZE:
             raise Misuse(f"a UUID of {len(element)} bytes")
         out += element
 
 
-def write_string_elements(out: bytearray, elements: Sequence[str]) -> None:
+def write_string_elements(out: bytearray, elements: Sequence[Text]) -> None:
     """Strings with int16 lengths."""
     for element in elements:
         write_string(out, element)
 
 
-def write_compact_string_elements(out: bytearray, elements: Sequence[str]) -> None:
+def write_compact_string_elements(out: bytearray, elements: Sequence[Text]) -> None:
     """Strings with varint lengths."""
     for element in elements:
         write_compact_string(out, element)

@@ -16,7 +16,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.base.quick_tuple import NamedTuple
 from odradek.broker.handlers import unsupported as refusals
-from odradek.broker.requests.large_responses import count_entries
+from odradek.broker.requests.message_size import count_entries
 from odradek.broker.requests.slices import Pacer
 from odradek.controller.refusal import RECORDS_PER_REQUEST_MAX
 from odradek.protocol import api_keys

@@ -4,20 +4,16 @@ from __future__ import annotations
 
 import copy
 from collections.abc import Iterator
-from functools import cache
-from typing import Any, Final, cast, final
+from typing import Any, cast, final
 
 from odradek.base.errors import Misuse
 from odradek.base.steps import Steps
 from odradek.broker.requests.context import RequestContext
+from odradek.broker.requests.message_size import is_large, nested_fields
 from odradek.broker.requests.response_errors import report_errors
 from odradek.protocol.message import Message
 from odradek.wire.refusals import UNENCODABLE
 from odradek.wire.structure import Structure
-
-# Encoding this many array entries takes about a millisecond.
-ENTRIES_PER_STEP_MAX: Final = 500
-_SCALARS: Final = frozenset({"int", "bool", "float", "str", "bytes", "Uuid", "None"})
 
 
 @final
@@ -48,37 +44,6 @@ class EncodedArray:
         return cls(len(elements), out)
 
 
-@cache
-def _nested_fields(structure_type: Any) -> tuple[str, ...]:
-    """The fields that hold arrays or structures."""
-    annotations = structure_type.__init__.__annotations__
-    return tuple(name for name, annotation in annotations.items() if not _SCALARS.issuperset(annotation.split(" | ")))
-
-
-def count_entries(structure: object, count_max: int) -> int:
-    """Count `structure` and its array entries at any depth. Counting stops once the result exceeds `count_max`."""
-    count = 1
-    structure_type: Any = type(structure)
-    for name in _nested_fields(structure_type):
-        value = getattr(structure, name)
-        if not value or type(value) is EncodedArray:
-            continue
-        if isinstance(value, Structure):
-            count += count_entries(value, count_max - count)
-        elif len(value) <= count_max and isinstance(value[0], Structure) and _nested_fields(cast(Any, type(value[0]))):
-            for element in value:
-                count += count_entries(element, count_max - count)
-                if count > count_max:
-                    return count
-        else:
-            count += len(value)
-    return count
-
-
-def is_large(structure: object) -> bool:
-    return count_entries(structure, ENTRIES_PER_STEP_MAX) > ENTRIES_PER_STEP_MAX
-
-
 def with_encoded_arrays(response: Message, context: RequestContext) -> Steps[Message]:
     """Return a copy of `response` that can only be encoded, in the version of `context`. Errors inside the arrays are reported here."""
     try:
@@ -90,7 +55,7 @@ def with_encoded_arrays(response: Message, context: RequestContext) -> Steps[Mes
 
 def _encode_arrays(structure: Any, context: RequestContext) -> Steps[Any]:
     structure = copy.copy(structure)
-    for name in _nested_fields(cast(Any, type(structure))):
+    for name in nested_fields(type(structure)):
         value = getattr(structure, name)
         if isinstance(value, Structure):
             if is_large(value):
@@ -104,7 +69,7 @@ def _encode_array(elements: list[Any], context: RequestContext) -> Steps[Encoded
     out = bytearray()
     on_error, version = context.on_error, context.api_version
     for element in elements:
-        if _nested_fields(cast(Any, type(element))) and is_large(element):
+        if nested_fields(type(element)) and is_large(element):
             element = yield from _encode_arrays(element, context)
         if on_error is not None:
             report_errors(on_error, context.api_key, element)

@@ -23,7 +23,7 @@ from odradek.protocol.headers import RequestHeader, decode_request_header
 from odradek.protocol.message import Message
 from odradek.protocol.messages.fetch import FetchRequest
 from odradek.wire.frame_cursor import CLIENT_ID_POSITION, FrameCursor
-from odradek.wire.reading import LimitedFrame, TooManyEntries
+from odradek.wire.limited_frame import LimitedFrame, TooManyEntries
 
 FLEXIBLE_HEADER: Final = 2
 ENTRIES_PER_NAME: Final = 2
