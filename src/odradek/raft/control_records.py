@@ -65,7 +65,9 @@ class QuorumHistory:
 
     def may_hold(self, key: VoterKey) -> bool:
         """Whether `key` is a voter now, or could be one again after uncommitted records are truncated."""
-        return any(voters is not None and voters.contains(key) for voters in (self.voters, *(before.voters for before in self._revocable)))
+        if self.voters is not None and self.voters.contains(key):
+            return True
+        return any(before.voters is not None and before.voters.contains(key) for before in self._revocable)
 
     def commit(self, end_offset: int) -> None:
         """Mark the records below `end_offset` as committed."""

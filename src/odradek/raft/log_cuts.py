@@ -25,7 +25,9 @@ class LogCuts:
 
     def note(self, effects: Iterable[Effect]) -> None:
         """Count the truncations among newly decided effects."""
-        self._decided += sum(isinstance(effect, TruncateLog | InstallSnapshot) for effect in effects)
+        for effect in effects:
+            if isinstance(effect, (TruncateLog, InstallSnapshot)):
+                self._decided += 1
 
     def perform(self) -> None:
         """Record that one truncation has been performed."""

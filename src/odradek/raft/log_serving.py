@@ -89,20 +89,23 @@ def end_waits_of(replica: Replica, leader: Leader, key: VoterKey) -> None:
 
 
 def _respond_if_news(replica: Replica, leader: Leader, ticket: int, request: FetchRequest) -> bool:
-    response = _response(replica, leader)
     if request.log_end.offset < replica.log.end_offset:
-        replica.do(RespondWithRecords(ticket, request.log_end.offset, response))
+        replica.do(RespondWithRecords(ticket, request.log_end.offset, _response(replica, leader)))
         return True
-    if request.high_watermark < response.high_watermark:
-        replica.do(Respond(ticket, response))
+    if request.high_watermark < _high_watermark(leader):
+        replica.do(Respond(ticket, _response(replica, leader)))
         return True
     return False
+
+
+def _high_watermark(leader: Leader) -> int:
+    return UNKNOWN_OFFSET if leader.high_watermark is None else leader.high_watermark
 
 
 def _response(replica: Replica, leader: Leader, **news: object) -> FetchResponse:
     return FetchResponse(
         leader=leader.leader,
-        high_watermark=UNKNOWN_OFFSET if leader.high_watermark is None else leader.high_watermark,
+        high_watermark=_high_watermark(leader),
         log_start_offset=replica.log.start.offset,
         **news,  # type: ignore[arg-type]  # `diverging` or `snapshot`
     )

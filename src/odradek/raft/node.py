@@ -100,6 +100,7 @@ class RaftNode:
             joins_by_itself=joins_by_itself,
             restore=restore,
         )
+        self._next_request_ms: int | None = None
 
     @property
     def voted_id(self) -> int:
@@ -222,7 +223,7 @@ class RaftNode:
     def deadline_ms(self) -> int | None:
         """Return when to report `DeadlineReached`, or None if no timer is needed."""
         role = self._replica.role
-        deadlines = [role.deadline_ms(), asking.next_due_ms(self._replica)]
+        deadlines = [role.deadline_ms(), self._next_request_ms]
         if isinstance(role, Leader):
             deadlines.append(self._quorum_deadline_ms(role))
         return min([deadline for deadline in deadlines if deadline is not None], default=None)
@@ -236,12 +237,18 @@ class RaftNode:
         self._take(event, now_ms)
         voter_updates.settle(self._replica, now_ms)
         membership.settle(self._replica, now_ms)
-        asking.send_due(self._replica, now_ms)
+        self._next_request_ms = asking.send_due(self._replica, now_ms)
         return self._replica.take_effects()
 
     def _take(self, event: Event, now_ms: int) -> None:
         replica = self._replica
+        # The cases are tried in order, so the events of a fetch come first.
         match event:
+            case RequestReceived(ticket, request):
+                self._on_request(ticket, request, now_ms)
+            case ResponseReceived():
+                voter_updates.on_outcome(replica, event)
+                self._on_response(event, now_ms)
             case Started():
                 replica.start(now_ms)
             case BatchesProposed(batches):
@@ -250,11 +257,6 @@ class RaftNode:
                 self._on_append_refused(end_offset, now_ms)
             case LogFlushed(end_offset):
                 self._on_flushed(end_offset)
-            case RequestReceived(ticket, request):
-                self._on_request(ticket, request, now_ms)
-            case ResponseReceived():
-                voter_updates.on_outcome(replica, event)
-                self._on_response(event, now_ms)
             case RequestFailed():
                 voter_updates.on_outcome(replica, event)
                 self._on_failure(event, now_ms)
@@ -300,15 +302,15 @@ class RaftNode:
     def _on_request(self, ticket: int, request: PeerRequest, now_ms: int) -> None:
         replica = self._replica
         match request:
+            case FetchRequest():
+                voter_updates.on_fetch(replica, request.replica)
+                log_serving.on_fetch(replica, ticket, request, now_ms)
             case VoteRequest():
                 elections.on_vote_requested(replica, ticket, request, now_ms)
             case BeginQuorumEpochRequest():
                 elections.on_epoch_begun(replica, ticket, request, now_ms)
             case EndQuorumEpochRequest():
                 elections.on_epoch_ended(replica, ticket, request, now_ms)
-            case FetchRequest():
-                voter_updates.on_fetch(replica, request.replica)
-                log_serving.on_fetch(replica, ticket, request, now_ms)
             case FetchSnapshotRequest():
                 log_serving.on_snapshot_fetch(replica, ticket, request, now_ms)
             case AddVoterRequest():
@@ -340,6 +342,12 @@ class RaftNode:
             replica.peers.pause(node_id, now_ms)
             return
         match response:
+            case FetchResponse():
+                if isinstance(role, Follower):
+                    log_following.on_fetched(replica, role, response, now_ms)
+                else:
+                    # This fetch was for leader discovery, and the peer does not know the leader.
+                    replica.peers.pause(node_id, now_ms)
             case VoteResponse():
                 assert isinstance(event.request, VoteRequest)
                 elections.on_vote(replica, node_id, event.request, response, now_ms)
@@ -347,12 +355,6 @@ class RaftNode:
                 elections.on_epoch_begin_acknowledged(replica, node_id, response, now_ms)
             case EndQuorumEpochResponse():
                 elections.on_epoch_end_acknowledged(replica, node_id, response, now_ms)
-            case FetchResponse():
-                if isinstance(role, Follower):
-                    log_following.on_fetched(replica, role, response, now_ms)
-                else:
-                    # This fetch was for leader discovery, and the peer does not know the leader.
-                    replica.peers.pause(node_id, now_ms)
             case FetchSnapshotResponse():
                 if isinstance(role, Follower):
                     log_following.on_snapshot_fetched(replica, role, response, now_ms)

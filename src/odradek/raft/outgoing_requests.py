@@ -36,26 +36,21 @@ class Peer(NamedTuple):
     endpoints: tuple[VoterEndpoint, ...]
 
 
-def send_due(replica: Replica, now_ms: int) -> None:
-    """Send all requests that are due."""
+def send_due(replica: Replica, now_ms: int) -> int | None:
+    """Send all requests that are due. Return when the next one is due if no other event occurs, or None."""
+    next_due_ms: int | None = None
     for peer in _peers(replica):
         due_ms = _due_ms(replica, peer.key)
-        if due_ms is None or due_ms > now_ms:
+        if due_ms is None:
+            continue
+        if due_ms > now_ms:
+            next_due_ms = due_ms if next_due_ms is None else min(next_due_ms, due_ms)
             continue
         request = _request(replica, peer, now_ms)
         replica.peers.on_sent(peer.key.node_id, request)
         alternatives = _alternatives(replica, peer) if isinstance(request, VoteRequest) else ()
         replica.do(SendRequest(peer.key.node_id, peer.endpoints, request, alternatives))
-
-
-def next_due_ms(replica: Replica) -> int | None:
-    """Return when `send_due` next has work if no other event occurs, or None."""
-    earliest_ms: int | None = None
-    for peer in _peers(replica):
-        due_ms = _due_ms(replica, peer.key)
-        if due_ms is not None and (earliest_ms is None or due_ms < earliest_ms):
-            earliest_ms = due_ms
-    return earliest_ms
+    return next_due_ms
 
 
 def _due_ms(replica: Replica, peer: VoterKey) -> int | None:
@@ -67,7 +62,7 @@ def _due_ms(replica: Replica, peer: VoterKey) -> int | None:
     return max(free_at_ms, role.announce_at_ms(peer, replica.timeouts.fetch_timeout_ms // 2))
 
 
-# Called twice per event, and every request between replicas is an event, so it reuses existing objects.
+# Called for every event, and every request between replicas is an event, so it reuses existing objects.
 def _peers(replica: Replica) -> Sequence[Voter | Peer]:
     role = replica.role
     if isinstance(role, Leader):

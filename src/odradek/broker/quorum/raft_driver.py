@@ -31,6 +31,7 @@ from odradek.broker.quorum.raft_peers import RaftPeers, is_from_another_node
 from odradek.broker.quorum.restore_watch import RestoreWatch
 from odradek.broker.quorum.stored_quorum import quorum_history
 from odradek.broker.quorum.wait_log import Waits
+from odradek.broker.requests.later import Later
 from odradek.net.peer_client import PeerClient
 from odradek.raft.effects import (
     AppendFetched,
@@ -119,7 +120,7 @@ class RaftDriver:
         self._deadline_ms: int | None = None
         self._armed_for_ms = 0
         self._waiters = CommitWaiters()
-        self._tickets: dict[int, asyncio.Future[PeerResponse]] = {}
+        self._tickets: dict[int, Later[PeerResponse]] = {}
         self._ticket_numbers = count()
         self._refused_append: NoRoom | None = None
         # Set once the other voters have been notified of this leader's resignation.
@@ -283,7 +284,7 @@ class RaftDriver:
             # A leader sends no requests to its followers, so only their fetches show that they are alive.
             self._note_alive(request.replica.node_id)
         ticket = next(self._ticket_numbers)
-        response: asyncio.Future[PeerResponse] = self._loop.create_future()
+        response: Later[PeerResponse] = Later()
         self._tickets[ticket] = response
         self._take(RequestReceived(ticket, request))
         return await response
@@ -321,8 +322,6 @@ class RaftDriver:
         self._flush.close()
         self._disk.close()
         self._peers.close()
-        for waiting in self._tickets.values():
-            waiting.cancel()
         if self._timer is not None:
             self._timer.cancel()
 
@@ -397,7 +396,14 @@ class RaftDriver:
             self._is_performing = False
 
     def _do(self, effect: Effect) -> None:
+        # The cases are tried in order, so the effects of a fetch come first.
         match effect:
+            case SendRequest():
+                self._peers.send(effect, self._on_outcome)
+            case Respond(ticket, response):
+                self._respond(ticket, response)
+            case RespondWithRecords(ticket, offset, response):
+                self._respond(ticket, replace(response, records=self._log.read_bytes(offset, RESPONSE_BYTES_MAX)))
             case PersistElection(state):
                 if not self._is_election_outdated():
                     self._write_election(state)
@@ -414,12 +420,6 @@ class RaftDriver:
                 self._on_cut()
             case FlushLog():
                 self._flush.begin()
-            case SendRequest():
-                self._peers.send(effect, self._on_outcome)
-            case Respond(ticket, response):
-                self._respond(ticket, response)
-            case RespondWithRecords(ticket, offset, response):
-                self._respond(ticket, replace(response, records=self._log.read_bytes(offset, RESPONSE_BYTES_MAX)))
             case RespondWithSnapshot(ticket, _, response):
                 self._respond(ticket, self._snapshot_part(response))
             case WriteSnapshotPart(snapshot, position, data):
@@ -560,10 +560,7 @@ class RaftDriver:
         self.on_change()
 
     def _respond(self, ticket: int, response: PeerResponse) -> None:
-        waiting = self._tickets.pop(ticket)
-        # The requester may have disconnected.
-        if not waiting.done():
-            waiting.set_result(response)
+        self._tickets.pop(ticket).give(response)
 
     def _snapshot_part(self, response: FetchSnapshotResponse) -> FetchSnapshotResponse:
         part = self._log.read_snapshot_part(SnapshotId(*response.snapshot), response.position, PART_BYTES_MAX)

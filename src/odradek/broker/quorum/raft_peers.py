@@ -6,8 +6,8 @@ import asyncio
 import logging
 from collections.abc import Callable, Mapping
 from dataclasses import replace
-from functools import partial
-from typing import Final, Protocol, final
+from functools import cache, partial
+from typing import TYPE_CHECKING, Final, Protocol, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import ProtocolViolation
@@ -25,6 +25,9 @@ from odradek.raft.log_outline import OffsetAndEpoch
 from odradek.raft.messages import PeerRequest, PeerResponse
 from odradek.raft.voters import Voter, VoterKey
 from odradek.raft.wire.common import Dialect
+
+if TYPE_CHECKING:
+    from odradek.raft.wire.codecs import Codec
 
 log = logging.getLogger("odradek.broker.raft_peers")
 
@@ -49,9 +52,7 @@ async def respond(replica: Replica, message: Message, version: int) -> Message:
     Raises:
         RequestRefused: the request is for another cluster or another partition.
     """
-    from odradek.raft.wire.codecs import CODEC_OF_MESSAGE
-
-    codec = CODEC_OF_MESSAGE[type(message)]
+    codec = _codecs()[type(message)]
     response = await replica.respond(codec.decode_request(message, replica.dialect))
     return codec.encode_response(response, version, replica.dialect)
 
@@ -89,7 +90,7 @@ class RaftPeers:
         self._request_timeout_ms = request_timeout_ms
         self._fetch_timeout_ms = fetch_timeout_ms
         self._known_addresses = known_addresses
-        self._tasks: set[asyncio.Task[Outcome]] = set()
+        self._tasks: set[asyncio.Task[None]] = set()
         self._waits = QuorumWaits()
         # Whether the local replica is the leader, and whether it is a voter. Its driver sets these.
         self.is_leader: Callable[[], bool] = lambda: False
@@ -97,9 +98,9 @@ class RaftPeers:
 
     def send(self, effect: SendRequest, on_outcome: Callable[[Outcome], None]) -> None:
         """Send a request. `on_outcome` is called once with its outcome, unless `close` is called first."""
-        task = asyncio.get_running_loop().create_task(self._exchange(effect))
+        task = asyncio.create_task(self._send(effect, on_outcome))
         self._tasks.add(task)
-        task.add_done_callback(partial(self._on_done, on_outcome))
+        task.add_done_callback(self._tasks.discard)
 
     async def probe(self, voter: Voter, own_key: VoterKey, epoch: int) -> str | None:
         """Return the address of `voter` and the reason why it cannot be reached there, or None if it can.
@@ -122,18 +123,16 @@ class RaftPeers:
             task.cancel()
         self.client.close()
 
-    def _on_done(self, on_outcome: Callable[[Outcome], None], task: asyncio.Task[Outcome]) -> None:
-        self._tasks.discard(task)
-        if not task.cancelled():
-            on_outcome(task.result())
+    async def _send(self, effect: SendRequest, on_outcome: Callable[[Outcome], None]) -> None:
+        on_outcome(await self._exchange(effect))
 
     async def _exchange(self, effect: SendRequest) -> Outcome:
         address = controller_address(effect.node_id, effect.endpoints, (self.dialect.listener_name,), self._known_addresses)
         timeout_s = self._request_timeout_ms / 1000
         try:
-            from odradek.raft.wire import voter_changes
-
             if isinstance(effect.request, messages.VersionsRequest):
+                from odradek.raft.wire import voter_changes
+
                 versions = await self.client.request(
                     address, ApiVersionsRequest, lambda _: voter_changes.encode_versions_request(), ApiVersionsResponse, timeout_s
                 )
@@ -164,9 +163,7 @@ class RaftPeers:
         return ResponseReceived(effect.node_id, effect.request, response)
 
     async def _request(self, address: Address, request: PeerRequest, timeout_s: float, *, avoids_pool: bool = False) -> PeerResponse:
-        from odradek.raft.wire.codecs import CODECS
-
-        codec = CODECS[type(request)]
+        codec = _codecs()[type(request)]
         message = await self.client.request(
             address,
             codec.request_type,
@@ -193,6 +190,14 @@ class RaftPeers:
     def _note(self, address: Address, error: str | None, *, is_from_leader: bool) -> None:
         has_leader = is_from_leader or self.is_leader()
         self._waits.note(address_text(address), error, asyncio.get_running_loop().time(), has_leader=has_leader)
+
+
+@cache
+def _codecs() -> Mapping[type, Codec]:
+    """Imports the codecs on first use, because a single-node quorum never needs them."""
+    from odradek.raft.wire.codecs import CODECS
+
+    return CODECS
 
 
 def is_from_another_node(response: PeerResponse) -> bool:

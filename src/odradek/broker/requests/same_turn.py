@@ -1,8 +1,8 @@
 """Drives the coroutines of coordinator requests manually, so that each response is sent in the turn in which its request arrived.
 
 As a task, an offset commit would take several turns: it starts in the second, its records are written at the end of that turn, and it
-resumes and responds in the third. Driven manually it takes one turn, like a Produce request, and less than half the CPU time. A coroutine
-that awaits anything other than a coordinator continues as a task.
+resumes and responds in the third. Driven manually it takes one turn, like a Produce request, and less than half the CPU time. The quorum's
+fetches are served in the same way. A coroutine that awaits anything other than a `Later` continues as a task.
 """
 
 from __future__ import annotations
@@ -17,9 +17,10 @@ from odradek.broker.requests.later import Later
 from odradek.protocol import api_keys
 from odradek.protocol.message import Message
 
-# The handlers of these APIs await coordinators, and nothing that needs a current task.
+# The handlers of these APIs await coordinators or the quorum, and nothing that needs a current task.
 PROMPT_APIS: Final = frozenset(
     {
+        api_keys.FETCH,
         api_keys.OFFSET_COMMIT,
         api_keys.JOIN_GROUP,
         api_keys.HEARTBEAT,

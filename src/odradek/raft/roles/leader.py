@@ -110,7 +110,7 @@ class Leader(Role):
     def progress_of(self, key: VoterKey) -> Progress:
         """Return a replica's progress. A replica that returns with a different directory id has lost its data and starts over."""
         progress = self._progress.get(key.node_id)
-        if progress is None or (key != progress.key and not key.matches(progress.key)):
+        if progress is None or not key.matches(progress.key):
             return Progress(key)
         return progress
 

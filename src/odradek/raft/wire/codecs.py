@@ -31,7 +31,7 @@ class Codec(NamedTuple):
     decode_response: Callable[[Any, Dialect], Any]
 
 
-CODECS: Final[dict[type, Codec]] = {
+_CODEC_OF_REQUEST: Final[dict[type, Codec]] = {
     messages.VoteRequest: Codec(
         wire_vote.VoteRequest,
         wire_vote.VoteResponse,
@@ -97,4 +97,5 @@ CODECS: Final[dict[type, Codec]] = {
         voter_changes.decode_update_response,
     ),
 }
-CODEC_OF_MESSAGE: Final[dict[type[Message], Codec]] = {codec.request_type: codec for codec in CODECS.values()}
+# By the class of a request, and by the class of its wire format.
+CODECS: Final[dict[type, Codec]] = _CODEC_OF_REQUEST | {codec.request_type: codec for codec in _CODEC_OF_REQUEST.values()}
