@@ -164,6 +164,25 @@ def test_a_timer_asked_for_by_a_callback_is_due_while_nothing_comes(run: Callabl
     run(scenario)
 
 
+def test_callback_can_set_a_timer_that_is_due_after_the_next_one(run: Callable[[Scenario], None]) -> None:
+    async def scenario(loop: asyncio.AbstractEventLoop, readiness: EpollReadiness, turn: Turn) -> None:
+        pair = Ends()
+        is_over = asyncio.Event()
+        earlier = loop.call_later(0.05, lambda: None)
+
+        def read() -> None:
+            pair.ours.recv(1)
+            loop.call_at(earlier.when() + 0.01, is_over.set)
+
+        readiness.add_reader(pair.ours.fileno(), read)
+        pair.theirs.send(b"x")
+        assert await is_over.wait()
+        readiness.remove_reader(pair.ours.fileno())
+        pair.close()
+
+    run(scenario)
+
+
 def test_a_second_node_in_one_loop_hangs_below_it() -> None:
     async def scenario() -> None:
         loop = asyncio.get_running_loop()

@@ -240,8 +240,16 @@ def _compiled_init(cls: type, fields: _Fields, options: dict[str, bool]) -> Any:
             default = ""
         if field.init:
             parameters.append(name + default)
-        if value:
-            lines.append(f"_set(self, {name!r}, {value})" if options.get("frozen", False) else f"self.{name} = {value}")
+        if not value:
+            continue
+        if not options.get("frozen", False):
+            lines.append(f"self.{name} = {value}")
+        elif options.get("slots", False):
+            # A slot's own setter is faster than `object.__setattr__`, which has to look it up.
+            known[f"_set_{name}"] = cls.__dict__[name].__set__
+            lines.append(f"_set_{name}(self, {value})")
+        else:
+            lines.append(f"_set(self, {name!r}, {value})")
     if hasattr(cls, "__post_init__"):
         lines.append("self.__post_init__()")
     head = ["self", "*"] if parameters and options.get("kw_only", False) else ["self"]

@@ -16,6 +16,7 @@ import select
 import sys
 import time
 from collections.abc import Callable
+from math import inf
 from typing import Final, Protocol, final
 
 from odradek.net.busy_poll import AWAKE_S_MAX, StayingAwake
@@ -94,6 +95,7 @@ class EpollReadiness:
         "_turn",
         "_woke_s",
         "_writers",
+        "deadline_s",
         "is_wanted",
     )
 
@@ -107,6 +109,7 @@ class EpollReadiness:
         self._writers: dict[int, Callback] = {}
         # Whether the event loop has work other than its descriptors.
         self.is_wanted = False
+        self.deadline_s = inf
         # The loop that waits on this epoll, and its selector's descriptor. A second node in the same loop is nested instead.
         self._host: TurnLoop | None = None
         self._loop_descriptor = -1
@@ -163,7 +166,7 @@ class EpollReadiness:
         self.is_wanted = False
         # The same clock as `loop.time`, without the cost of a Python call after every turn.
         now_s = _monotonic()
-        deadline_s = now_s + timeout_s
+        self.deadline_s = inf if timeout_s < 0 else now_s + timeout_s
         while True:
             self._turn.scheduler.review(now_s - self._woke_s)
             ready = self._wait(timeout_s)
@@ -177,7 +180,7 @@ class EpollReadiness:
                 return False
             now_s = _monotonic()
             if timeout_s >= 0:
-                timeout_s = deadline_s - now_s
+                timeout_s = self.deadline_s - now_s
                 if timeout_s <= 0:
                     return False
 

@@ -13,9 +13,13 @@ import asyncio
 import selectors
 from collections.abc import Callable
 from contextvars import Context
-from typing import Protocol, TypeVarTuple, Unpack
+from typing import Final, Protocol, TypeVarTuple, Unpack
 
 Arguments = TypeVarTuple("Arguments")
+
+# Called for every step of every task, without the cost of `super`.
+_call_soon: Final = asyncio.SelectorEventLoop.call_soon
+_call_at: Final = asyncio.SelectorEventLoop.call_at
 
 
 class Waiter(Protocol):
@@ -23,6 +27,8 @@ class Waiter(Protocol):
 
     # Set when asyncio has work that no descriptor signals.
     is_wanted: bool
+    # When the current `serve` returns at the latest, on the loop's clock.
+    deadline_s: float
 
     def serve(self, timeout_s: float) -> bool:
         """Serve until `is_wanted` or `timeout_s` (negative: no limit). Return whether an asyncio descriptor is ready."""
@@ -66,11 +72,11 @@ class TurnLoop(asyncio.SelectorEventLoop):
     ) -> asyncio.Handle:
         if (waiter := self._turn_selector.waiter) is not None:
             waiter.is_wanted = True
-        return super().call_soon(callback, *args, context=context)
+        return _call_soon(self, callback, *args, context=context)
 
     def call_at(
         self, when: float, callback: Callable[[Unpack[Arguments]], object], *args: *Arguments, context: Context | None = None
     ) -> asyncio.TimerHandle:
-        if (waiter := self._turn_selector.waiter) is not None:
+        if (waiter := self._turn_selector.waiter) is not None and when < waiter.deadline_s:
             waiter.is_wanted = True
-        return super().call_at(when, callback, *args, context=context)
+        return _call_at(self, when, callback, *args, context=context)

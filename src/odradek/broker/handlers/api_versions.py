@@ -13,6 +13,7 @@ Any other version: a version 0 response with UNSUPPORTED_VERSION and the support
 from __future__ import annotations
 
 import re
+from functools import cache
 from typing import TYPE_CHECKING
 
 from odradek.base.error_codes import ErrorCode
@@ -71,8 +72,9 @@ def unsupported_version_response() -> ApiVersionsResponse:
     return ApiVersionsResponse(error_code=ErrorCode.UNSUPPORTED_VERSION, api_keys=[_announced(API_BY_KEY[API_VERSIONS])])
 
 
+@cache
 def announced_versions(*, for_controller: bool, has_telemetry: bool = False) -> list[ApiVersion]:
-    """Return the version ranges for a broker or controller listener, ordered by API key."""
+    """Return the version ranges for a broker or controller listener, ordered by API key. All responses share the list."""
     return [
         _announced(entry)
         for entry in API_BY_KEY.values()
