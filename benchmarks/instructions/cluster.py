@@ -20,13 +20,16 @@ PASSWORD: Final = "alice-secret"
 CLUSTER_ID: Final = "5L6g3nShT-eMCtK--X86sw"
 PROTOCOLS: Final = {"NODES": "PLAINTEXT", "USERS": "SASL_PLAINTEXT", "TLS": "SASL_SSL", "CONTROLLER": "PLAINTEXT"}
 INTERNAL_PARTITIONS_COUNT: Final = 12
+# By default, the controller's no-op records and the quorum's parked fetches both have a timer of 500 ms. A commit takes no virtual time,
+# so the two would expire together. If the fetches expire first, each follower fetches once more, which adds 5% to the `heartbeat` row.
+NO_OP_INTERVAL_MS: Final = 495
 _JAAS: Final = f'org.apache.kafka.common.security.plain.PlainLoginModule required user_{USER}="{PASSWORD}";'
 
 # By node and listener name.
 Ports = dict[int, dict[str, int]]
 
 
-def _settings(node_id: int, ports: Ports, directory: Path) -> dict[str, object]:
+def node_settings(node_id: int, ports: Ports, directory: Path) -> dict[str, object]:
     return {
         "node.id": node_id,
         "process.roles": "broker,controller",
@@ -43,6 +46,7 @@ def _settings(node_id: int, ports: Ports, directory: Path) -> dict[str, object]:
         "ssl.keystore.location": directory / "node.pem",
         "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "super.users": "User:ANONYMOUS",
+        "metadata.max.idle.interval.ms": NO_OP_INTERVAL_MS,
         "min.insync.replicas": 2,
         "group.initial.rebalance.delay.ms": 0,
         "offsets.topic.num.partitions": INTERNAL_PARTITIONS_COUNT,
@@ -69,7 +73,7 @@ def running(python: str, launcher: Sequence[str], directory: Path) -> Iterator[t
         nodes = []
         for node_id in NODE_IDS:
             file = directory / f"node-{node_id}.properties"
-            file.write_text("".join(f"{name}={value}\n" for name, value in _settings(node_id, ports, directory).items()))
+            file.write_text("".join(f"{name}={value}\n" for name, value in node_settings(node_id, ports, directory).items()))
             _run([python, "-m", "odradek", "storage", "format", "-t", CLUSTER_ID, "-c", file], "a node could not be formatted")
             environment = {"PATH": os.environ["PATH"], "PYTHONHASHSEED": "0", "LD_PRELOAD": str(library), "LOCKSTEP_SEED": str(node_id)}
             if "ODRADEK_PURE" in os.environ:

@@ -88,6 +88,13 @@ class Scene:
         await self.coordinators(SHARE, [self.share_key(PREFIX, 0)])
         self.end_load()
 
+    async def restart_no_op_timer(self) -> None:
+        """Change the metadata. The controller's no-op records then no longer depend on how long the nodes took to start."""
+        admin = await self.connect(NODE_IDS[0], "NODES")
+        acl = AclCreation(ACL_RESOURCE_TYPES["topic"], "late.", PREFIXED, f"User:{USER}", "*", ACL_OPERATIONS["read"], ALLOW)
+        await admin.call(CreateAclsRequest([acl]), 3)
+        self.end_load()
+
     async def connect(self, node_id: int, listener: str = "USERS") -> Connection:
         connection = Connection(self._ports[node_id][listener])
         self._connections.append(connection)

@@ -13,6 +13,8 @@ from benchmarks.instructions.scene import Scene
 # The first slot follows the start of the nodes and the preloading of their modules.
 FIRST_SLOT_S: Final = 13
 WARM_UP_S: Final = 0.6
+# Half a no-op interval, so that no such record is due at the start or the end of the first windows.
+NO_OP_LEAD_NS: Final = NS_PER_S // 4
 
 
 class Window(NamedTuple):
@@ -39,6 +41,8 @@ WINDOWS: Final = _windows()
 async def run_schedule(scene: Scene, names: Collection[str]) -> None:
     """Run the selected loads in the order of `LOADS`. Each node writes one callgrind dump for each."""
     await scene.prepare()
+    await _until(scene.lockstep, FIRST_SLOT_S * NS_PER_S - NO_OP_LEAD_NS)
+    await scene.restart_no_op_timer()
     for name, load in LOADS.items():
         if name in names:
             await _run_load(scene.lockstep, load(scene), WINDOWS[name])

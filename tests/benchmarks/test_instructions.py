@@ -10,9 +10,12 @@ from pathlib import Path
 import pytest
 
 from benchmarks.instructions import callgrind
+from benchmarks.instructions.cluster import NODE_IDS, PROTOCOLS, node_settings
 from benchmarks.instructions.loads import LOADS
 from benchmarks.instructions.measuring import RECORDED, count_instructions, per_operation, risen, toolchain
 from odradek.base.interpreted import is_compiled
+from odradek.config.broker.node_settings import METADATA_MAX_IDLE_INTERVAL_MS
+from odradek.raft.replica import RaftTimeouts
 
 DUMP = """\
 fl=(1) native.c
@@ -48,6 +51,15 @@ def test_no_count_exceeds_its_recorded_value() -> None:
 
 def test_every_load_has_a_recorded_count() -> None:
     assert list(json.loads(RECORDED.read_text())["instructions"]) == list(LOADS)
+
+
+def test_no_op_record_is_due_before_a_parked_quorum_fetch_expires(tmp_path: Path) -> None:
+    settings = node_settings(1, {node_id: dict.fromkeys(PROTOCOLS, 0) for node_id in NODE_IDS}, tmp_path)
+
+    interval_ms = settings.get(METADATA_MAX_IDLE_INTERVAL_MS.name, METADATA_MAX_IDLE_INTERVAL_MS.default)
+
+    # Each of the two timers can be off by a millisecond.
+    assert int(str(interval_ms)) + 2 < RaftTimeouts().fetch_wait_max_ms
 
 
 def test_only_a_rise_of_over_five_percent_is_reported() -> None:
