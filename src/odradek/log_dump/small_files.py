@@ -161,6 +161,7 @@ READER_BY_NAME: Final[dict[str, Reader]] = {
     "replication-offset-checkpoint": offset_checkpoint,
     "cleaner-offset-checkpoint": offset_checkpoint,
     "odradek-timestamp-checkpoint": offset_checkpoint,
+    "odradek-first-segment-checkpoint": offset_checkpoint,
     "partition.metadata": partition_metadata,
     "meta.properties": properties_file,
     "quorum-state": json_file,

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections import Counter
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Executor
 from contextlib import ExitStack
@@ -43,6 +44,7 @@ from odradek.storage.log.retention import (
     drop_old_segments,
     make_way,
     old_segments,
+    segments_below_log_start,
     segments_to_scan,
 )
 from odradek.storage.log.segment_times import scan
@@ -230,22 +232,45 @@ class LogHousekeeping:
         # If the first segment starts past the checkpointed recovery point, recovery concludes that a power loss took the earlier ones.
         await self._flush_rolled(shrinking)
         await self._write_checkpoint(Checkpoint.RECOVERY_POINTS)
-        reasons: dict[Log, list[Reason]] = {held: [] for held in shrinking}
+        reasons = await self._advance_log_starts(shrinking, now_ms)
+        dropped_counts = await self._drop_in_rounds(list(reasons), now_ms)
+        for held, count in dropped_counts.items():
+            _report_dropped(held, count, reasons[held])
+
+    async def _advance_log_starts(self, logs: list[Log], now_ms: int) -> dict[Log, Reason]:
+        """Move the log starts past the expired segments and checkpoint them. Returns why each log's segments have expired.
+
+        The checkpoint precedes the deletion, because the topic can become tiered after a crash. Recovery would then take the deleted
+        segments for remote ones.
+        """
+        reasons: dict[Log, Reason] = {}
+        for held in logs:
+            try:
+                if not held.is_offline:
+                    reasons[held] = advance_log_start(held, now_ms)
+            except (StorageFailure, OSError) as error:
+                log.error("failed to delete old segments", extra={"partition": str(held.topic_partition), "reason": str(error)})
+            await asyncio.sleep(0)
+        if any(not held.configuration.is_copied_to_remote for held in reasons):
+            await self._write_checkpoint(Checkpoint.LOG_STARTS)
+        return reasons
+
+    async def _drop_in_rounds(self, shrinking: list[Log], now_ms: int) -> Counter[Log]:
+        """Delete the old segments, and return their number for each log that had any."""
+        dropped_counts: Counter[Log] = Counter()
         # Segments that are rolled meanwhile wait for the next check, so that a fast producer cannot starve the other chores.
-        rounds_left = max(len(held.segments) for held in shrinking)
+        rounds_left = max((len(held.segments) for held in shrinking), default=0)
         while shrinking and rounds_left:
             rounds_left -= 1
             # One segment per log and directory sync, so that a power loss cannot leave a gap. The logs share the wait.
             failed = await self._wait_for_all([(held, directory_sync(held)) for held in shrinking])
             remaining = []
             for held in shrinking:
-                if held not in failed and self._drop_oldest(held, now_ms, reasons[held]):
+                if held not in failed and self._drop_oldest(held, now_ms, dropped_counts):
                     remaining.append(held)
                 await asyncio.sleep(0)
             shrinking = remaining
-        for held, found in reasons.items():
-            if found:
-                _report_dropped(held, found)
+        return dropped_counts
 
     async def _scan_timestamps(self, held: Log, now_ms: int) -> None:
         try:
@@ -278,19 +303,18 @@ class LogHousekeeping:
                 log.error("flush failed", extra={"partition": str(held.topic_partition), "reason": str(error)})
         return {held for held, work in works if work in failed}
 
-    def _drop_oldest(self, held: Log, now_ms: int, reasons: list[Reason]) -> bool:
-        """Delete the oldest segment if it has expired, and add why to `reasons`. Returns whether the next one has expired too."""
+    def _drop_oldest(self, held: Log, now_ms: int, dropped_counts: Counter[Log]) -> bool:
+        """Delete and count the oldest segment if it has expired. Returns whether the next one can be deleted too."""
         if held.is_offline:
             return False
         try:
-            reason = reasons[0] if reasons else advance_log_start(held, now_ms)
-            if not drop_old_segments(held, now_ms, 1).segments:
+            if not _is_oldest_due(held, now_ms) or not drop_old_segments(held, now_ms, 1).segments:
                 return False
-            reasons.append(reason)
+            dropped_counts[held] += 1
             partition = self._partition_of(held)
             if partition is not None:
                 partition.log_start_moved()
-            return bool(old_segments(held, now_ms, 1).segments)
+            return _is_oldest_due(held, now_ms)
         except (StorageFailure, OSError) as error:
             log.error("failed to delete old segments", extra={"partition": str(held.topic_partition), "reason": str(error)})
             return False
@@ -370,14 +394,21 @@ def _end_of_portion(held: Log) -> int:
     return unflushed[SEGMENTS_PER_FLUSH_MAX].base_offset if len(unflushed) > SEGMENTS_PER_FLUSH_MAX else rolled_end
 
 
-def _report_dropped(held: Log, reasons: list[Reason]) -> None:
+def _is_oldest_due(held: Log, now_ms: int) -> bool:
+    """Whether this retention check deletes the oldest segment. One whose deletion would move the log start again waits for the next."""
+    if held.configuration.is_copied_to_remote:
+        return bool(old_segments(held, now_ms, 1).segments)
+    return bool(segments_below_log_start(held, 1))
+
+
+def _report_dropped(held: Log, count: int, reason: Reason) -> None:
     log.info(
         "deleted old segments",
         extra={
             "partition": str(held.topic_partition),
-            "segments": len(reasons),
+            "segments": count,
             "log_start_offset": held.log_start_offset,
-            "reason": reasons[-1].value,
+            "reason": reason.value,
         },
     )
 

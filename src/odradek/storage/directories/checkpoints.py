@@ -2,11 +2,15 @@
 
 `Checkpoints.begin` collects the offsets on the loop, `CheckpointWork.run` writes them in any thread, and `Checkpoints.end` takes failed
 directories offline on the loop. Writes can be reordered in the pool, so each has a sequence number and an outdated one is skipped.
+
+The log start offsets take two files. Kafka's omits a log that is not tiered and starts at its first segment. If the topic becomes tiered
+while the node is down, that log looks like a tiered log whose entry is missing, and whose earlier records are in the remote store.
+`odradek-first-segment-checkpoint` distinguishes the two: it lists the logs that have no records below their first segment.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import field
 from enum import Enum
 from typing import assert_never, final
@@ -18,6 +22,7 @@ from odradek.storage.directories.log_directory import LogDirectory
 from odradek.storage.errors import NoRoom, is_shortage
 from odradek.storage.files.checkpoint_file import (
     CLEANER_OFFSET_CHECKPOINT,
+    FIRST_SEGMENT_CHECKPOINT,
     LOG_START_OFFSET_CHECKPOINT,
     RECOVERY_POINT_CHECKPOINT,
     REPLICATION_OFFSET_CHECKPOINT,
@@ -53,6 +58,18 @@ def offsets_for(checkpoint: Checkpoint, logs: Iterable[Log]) -> dict[TopicPartit
             assert_never(checkpoint)
 
 
+def _files_for(checkpoint: Checkpoint, logs: Sequence[Log]) -> dict[str, Mapping[TopicPartition, int]]:
+    """The entries by file name, in the order in which the files must be written."""
+    files: dict[str, Mapping[TopicPartition, int]] = {}
+    if checkpoint is Checkpoint.LOG_STARTS:
+        # A log must be in this file before Kafka's file omits it.
+        files[FIRST_SEGMENT_CHECKPOINT] = {
+            held.topic_partition: offset for held in logs if 0 < (offset := held.segments.first.base_offset) <= held.log_start_offset
+        }
+    files[checkpoint.value] = offsets_for(checkpoint, logs)
+    return files
+
+
 def _recovery_point_of(held: Log) -> int:
     """A gap that replication has not dealt with yet must be found again by the next recovery."""
     return held.recovery_point if held.hole_offset is None else min(held.recovery_point, held.hole_offset)
@@ -60,20 +77,21 @@ def _recovery_point_of(held: Log) -> int:
 
 @dataclass(slots=True, kw_only=True)
 class CheckpointWork:
-    """One checkpoint's offsets for each directory, with sequence number `number`. `failures` lists the directories that failed."""
+    """One checkpoint's files for each directory, with sequence number `number`. `failures` lists the directories that failed."""
 
     checkpoint: Checkpoint
     number: int
-    offsets: list[tuple[LogDirectory, Mapping[TopicPartition, int]]]
+    files: list[tuple[LogDirectory, dict[str, Mapping[TopicPartition, int]]]]
     # Removed logs that the checkpoint no longer lists once this write completes.
     gone: frozenset[TopicPartition]
     failures: list[tuple[LogDirectory, OSError]] = field(default_factory=list)
 
     def run(self) -> None:
         """Write the files, blocking on the disks. Disk errors are added to `failures` instead of being raised."""
-        for directory, offsets in self.offsets:
+        for directory, files in self.files:
             try:
-                directory.write_checkpoint(self.checkpoint.value, self.number, offsets)
+                for name, offsets in files.items():
+                    directory.write_checkpoint(name, self.number, offsets)
             except OSError as error:
                 self.failures.append((directory, error))
 
@@ -103,7 +121,7 @@ class Checkpoints:
         return CheckpointWork(
             checkpoint=checkpoint,
             number=self._works_count,
-            offsets=[(directory, offsets_for(checkpoint, self._logs_in(directory))) for directory in self._directories.online()],
+            files=[(directory, _files_for(checkpoint, self._logs_in(directory))) for directory in self._directories.online()],
             gone=frozenset(self._gone[checkpoint]),
         )
 
@@ -136,7 +154,8 @@ class Checkpoints:
         logs = [*self._logs_in(target), held]
         for checkpoint in (Checkpoint.RECOVERY_POINTS, Checkpoint.LOG_STARTS):
             self._works_count += 1
-            target.write_checkpoint(checkpoint.value, self._works_count, offsets_for(checkpoint, logs))
+            for name, offsets in _files_for(checkpoint, logs).items():
+                target.write_checkpoint(name, self._works_count, offsets)
 
     def note_gone(self, partition: TopicPartition) -> None:
         """Record that a log was removed. The checkpoint files list it until they are rewritten."""

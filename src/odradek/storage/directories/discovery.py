@@ -27,6 +27,7 @@ def find_logs(
     opening = DirectoryOpening(directory)
     recovery_points = directory.recovery_points()
     log_start_offsets = directory.log_start_offsets()
+    first_segment_offsets = directory.first_segment_offsets()
     high_watermarks = directory.high_watermarks()
     first_dirty_offsets = directory.first_dirty_offsets()
     unchecked_offsets = directory.unchecked_offsets()
@@ -44,6 +45,8 @@ def find_logs(
                 configuration=configuration,
                 recovery_point=recovery_points.get(partition, 0),
                 log_start_offset=log_start_offsets.get(partition, 0),
+                # Kafka's file decides if it has an entry, because Apache Kafka and earlier releases update only that one.
+                first_segment_offset=None if partition in log_start_offsets else first_segment_offsets.get(partition),
                 high_watermark=high_watermarks.get(partition, 0),
                 first_dirty_offset=first_dirty_offsets.get(partition),
                 unchecked_offset=unchecked_offsets.get(partition, 0),
@@ -53,7 +56,7 @@ def find_logs(
             )
         )
     checkpoints.note_found(Checkpoint.RECOVERY_POINTS, recovery_points, found)
-    checkpoints.note_found(Checkpoint.LOG_STARTS, log_start_offsets, found)
+    checkpoints.note_found(Checkpoint.LOG_STARTS, [*log_start_offsets, *first_segment_offsets], found)
     checkpoints.note_found(Checkpoint.HIGH_WATERMARKS, high_watermarks, found)
     checkpoints.note_found(Checkpoint.FIRST_DIRTY_OFFSETS, first_dirty_offsets, found)
     checkpoints.note_found(Checkpoint.CHECKED_TIMESTAMPS, unchecked_offsets, found)

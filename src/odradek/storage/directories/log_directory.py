@@ -24,6 +24,7 @@ from odradek.storage.directories.meta_properties import META_PROPERTIES, MetaPro
 from odradek.storage.errors import CorruptCheckpoint, room_can_wait
 from odradek.storage.files.checkpoint_file import (
     CLEANER_OFFSET_CHECKPOINT,
+    FIRST_SEGMENT_CHECKPOINT,
     LOG_START_OFFSET_CHECKPOINT,
     RECOVERY_POINT_CHECKPOINT,
     REPLICATION_OFFSET_CHECKPOINT,
@@ -220,6 +221,9 @@ class LogDirectory:
     def log_start_offsets(self) -> dict[TopicPartition, int]:
         return self._read(LOG_START_OFFSET_CHECKPOINT)
 
+    def first_segment_offsets(self) -> dict[TopicPartition, int]:
+        return self._read(FIRST_SEGMENT_CHECKPOINT)
+
     def high_watermarks(self) -> dict[TopicPartition, int]:
         return self._read(REPLICATION_OFFSET_CHECKPOINT)
 
@@ -246,6 +250,9 @@ class LogDirectory:
 
     def _write_if_changed(self, name: str, offsets: Mapping[TopicPartition, int]) -> None:
         path = f"{self.path}/{name}"
+        if name == FIRST_SEGMENT_CHECKPOINT and not offsets and not self._filesystem.exists(path):
+            # A directory whose logs have never lost a segment does not need the file.
+            return
         content = _Written(list(offsets), array("q", offsets.values()), skipped_count=0)
         # The file's content is unknown if this call fails.
         written = self._written.pop(name, None)

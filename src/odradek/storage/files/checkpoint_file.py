@@ -18,9 +18,10 @@ CHECKPOINT_VERSION = 0
 RECOVERY_POINT_CHECKPOINT = "recovery-point-offset-checkpoint"
 LOG_START_OFFSET_CHECKPOINT = "log-start-offset-checkpoint"
 REPLICATION_OFFSET_CHECKPOINT = "replication-offset-checkpoint"
-# Apache Kafka has no such file, and ignores it.
-TIMESTAMP_CHECKPOINT = "odradek-timestamp-checkpoint"
 CLEANER_OFFSET_CHECKPOINT = "cleaner-offset-checkpoint"
+# Apache Kafka has neither of these files, and ignores them.
+TIMESTAMP_CHECKPOINT = "odradek-timestamp-checkpoint"
+FIRST_SEGMENT_CHECKPOINT = "odradek-first-segment-checkpoint"
 
 
 class EpochStart(NamedTuple):

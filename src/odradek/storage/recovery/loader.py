@@ -70,12 +70,14 @@ def load_log(
     topic_id: Uuid | None = None,
     recovery_point: int = 0,
     log_start_offset: int = 0,
+    first_segment_offset: int | None = None,
     was_clean: bool = False,
     names: list[str] | None = None,
     on_scanned: ScanListener = nobody_listens,
 ) -> LoadedLog:
     """Load the log in `location`, creating it if needed. The offsets come from the checkpoints, and are 0 if those have no entry.
 
+    `first_segment_offset` is the base offset of a segment below which the log had no records, local or remote, at the last checkpoint.
     `names` is the directory's listing, if the caller already has it.
 
     Raises:
@@ -102,6 +104,9 @@ def load_log(
     else:
         loading.recover(recovery_point, log_start_offset)
     repairs.finish()
+    # With another first segment the entry is stale, and may even describe an earlier topic of this name. It must not delete remote records.
+    if configuration.remote_storage_enable and first_segment_offset is not None and loading.has_first_segment_at(first_segment_offset):
+        log_start_offset = max(log_start_offset, first_segment_offset)
     return loading.finish(topic_id=topic_id, recovery_point=recovery_point, log_start_offset=log_start_offset, was_clean=was_clean)
 
 
@@ -180,6 +185,9 @@ class _Loading:
 
     def _size_of(self, name: str) -> int:
         return self._location.filesystem.size(f"{self._location.directory}/{name}")
+
+    def has_first_segment_at(self, offset: int) -> bool:
+        return len(self._segments) > 0 and self._segments.first.base_offset == offset
 
     def repair_broken_segments(self) -> None:
         """Scan only the segments whose indexes are missing, and the last one if its end cannot be read."""

@@ -68,6 +68,7 @@ class LogToOpen:
     high_watermark: int
     was_clean: bool
     rng_seed: int
+    first_segment_offset: int | None = None
     first_dirty_offset: int | None = None
     unchecked_offset: int = 0
     bytes_to_scan: int = 0
@@ -136,6 +137,7 @@ class LogToOpen:
             self.configuration,
             recovery_point=self.recovery_point,
             log_start_offset=self.log_start_offset,
+            first_segment_offset=self.first_segment_offset,
             was_clean=self.was_clean,
             names=names,
             on_scanned=lambda scanned_bytes: self._note_scanned(scanned_bytes, control),
