@@ -3,11 +3,13 @@
 import asyncio
 from contextlib import suppress
 
+from odradek.base.clock import ManualClock
 from odradek.net.late_connections import LateConnections
 from odradek.net.peer_client import Address, PeerClient
 from odradek.protocol.messages.metadata import MetadataRequest, MetadataResponse
 from tests.broker.quorum.three_nodes import Cluster
 from tests.simulator.machine.node import CLIENT_PORT
+from tests.simulator.machine.virtual_loop import VirtualLoop
 from tests.simulator.machine.world import World
 
 
@@ -58,6 +60,25 @@ def test_stuck_attempts_neither_accumulate_nor_delay_the_next():
         assert peer.running_count == 0
 
     World(seed=1).run(scenario())
+
+
+def test_requests_of_a_stopped_loop_can_be_garbage_collected():
+    """The collector closes their coroutines while no loop is running, as after a node has crashed in the simulator."""
+    peer = Peer([1_000] * 2)
+    requests = [peer.late.open("peer") for _ in range(2)]
+
+    async def start_requests():
+        for request in requests:
+            request.send(None)
+        await asyncio.sleep(1)
+
+    with asyncio.Runner(loop_factory=lambda: VirtualLoop(ManualClock())) as runner:
+        runner.run(start_requests())
+        for request in requests:
+            request.close()
+        runner.run(asyncio.sleep(1))
+
+        assert peer.running_count == 1
 
 
 def test_node_is_reached_although_connecting_takes_longer_than_the_request_timeout():

@@ -68,7 +68,7 @@ class LateConnections(Generic[Address, Connection]):
 
     def _keep(self, address: Address, attempt: _Attempt[Connection]) -> None:
         late = self._late.get(address)
-        if late is not None and asyncio.get_running_loop().time() - late.started_s < ATTEMPT_S_MAX:
+        if late is not None and attempt.task.get_loop().time() - late.started_s < ATTEMPT_S_MAX:
             attempt.task.cancel()
         else:
             self.cancel(address)
