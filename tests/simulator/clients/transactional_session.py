@@ -43,7 +43,8 @@ PRODUCE_TIMEOUT_MS = 3_000
 VERSION_BY_ID = 13
 FENCED = frozenset({ErrorCode.PRODUCER_FENCED, ErrorCode.INVALID_PRODUCER_EPOCH})
 # What is written in a transaction meets its end, by a timeout or by another producer of the name, before the producer hears of that.
-ENDED = FENCED | {ErrorCode.INVALID_TXN_STATE}
+# A failed verification is INVALID_TXN_STATE before version 11 of Produce, and TRANSACTION_ABORTABLE from then on.
+ENDED = FENCED | {ErrorCode.INVALID_TXN_STATE, ErrorCode.TRANSACTION_ABORTABLE}
 # The group has another idea of who its members are.
 NOT_A_MEMBER = frozenset(
     {

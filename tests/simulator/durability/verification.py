@@ -81,8 +81,9 @@ class Verifier:
                     await self._check_consumers(ledger)
                     self._check_disks(ledger)
             except NoResponse as error:
-                if waited_s >= RECOVERY_S_MAX:
-                    raise BrokenPromise("recovers", f"{RECOVERY_S_MAX} s after the last fault: {error}") from None
+                # The second bound reads whole logs, so it is computed only when the first has passed.
+                if waited_s >= RECOVERY_S_MAX and waited_s >= RECOVERY_S_MAX + self._throttled_copy_s():
+                    raise BrokenPromise("recovers", f"{waited_s:.0f} s after the last fault: {error}") from None
             except BrokenPromise:
                 if wrong_s >= CONTENT_S_MAX:
                     raise
@@ -92,6 +93,18 @@ class Verifier:
                 return
             waited_s += RETRY_S
             await asyncio.sleep(RETRY_S)
+
+    def _throttled_copy_s(self) -> float:
+        """The time that the plan's throttle needs to copy every partition to an empty replica."""
+        cluster = self._cluster
+        if cluster.plan.throttle_bytes_per_second is None:
+            return 0.0
+        size = 0
+        for ledger in cluster.ledgers:
+            for broker in cluster.brokers:
+                if broker.node_id == cluster.registration(ledger).leader:
+                    size += sum(map(len, batches_of(broker.node, ledger.topic, ledger.index).values()))
+        return size / cluster.plan.throttle_bytes_per_second
 
     async def _check_recovered(self) -> None:
         cluster = self._cluster

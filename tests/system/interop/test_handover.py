@@ -142,6 +142,8 @@ def kill_under_load(node: OdradekNode | ReferenceNode, former: int = 0) -> list[
     client = Librdkafka(node.bootstrap)
     if UNDER_LOAD not in client.topic_names():
         client.create_topic(UNDER_LOAD, partition_count=2, settings=rich_scenario.SMALL_SEGMENTS)
+    # Kafka rejects a batch until it has created the log. Without idempotence, the retry would land behind the next batch.
+    read_everything(node.bootstrap, load_partitions())
     load = Load(node.bootstrap, load_partitions(), seed=former, name_suffix=f"-{former}")
     load.start()
     assert load.wait_for_responses(ACKNOWLEDGED_MIN, RESPONSES_SECONDS_MAX), "nothing is answered"
