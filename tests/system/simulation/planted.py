@@ -28,6 +28,7 @@ from tests.system.simulation.planted_cluster_bugs import (
     followers_cut_to_the_high_watermark,
     followers_join_before_they_have_caught_up,
     proposed_sets_count_at_once,
+    replicas_keep_the_holes_of_power_cuts,
 )
 from tests.system.simulation.planted_compaction_bugs import PLANTED_COMPACTION_BUGS
 from tests.system.simulation.planted_coordinator_bugs import PLANTED_COORDINATOR_BUGS, former_members_commit_offsets_in_transactions
@@ -62,6 +63,7 @@ FIRST_SEEDS: Final[Mapping[Plant, int]] = {
     followers_join_before_they_have_caught_up: 1,
     followers_cut_to_the_high_watermark: 8,
     proposed_sets_count_at_once: 2,
+    replicas_keep_the_holes_of_power_cuts: 28,
     offsets_are_committed_before_records_are_handed_out: 1,
 }
 SCENARIO_OF: Final[Mapping[Plant, Scenario]] = {

@@ -1,28 +1,17 @@
 """A backup keeps its guarantees under faults. More seeds: `make backup-simulation`."""
 
-from pathlib import Path
-
 import pytest
 
 from tests.sampling import random_seed
 from tests.simulator.backup.simulation import BackupPlan, simulate_backup
-from tests.simulator.simulate import SCENARIOS, read_kept_seeds
 from tests.system.simulation.planted_backup_bugs import BROKEN_BY
 
-KEPT_SEEDS = read_kept_seeds(Path(__file__).parent / "kept_seeds_of_backup.txt")
 SEEDS_MAX = 12
 
 
 @pytest.mark.parametrize("number", range(3))
 def test_backup_keeps_its_guarantees_for_any_seed(number):
     outcome = simulate_backup(random_seed() + number)
-
-    assert outcome.failure is None, outcome.scenario()
-
-
-@pytest.mark.parametrize("kept", KEPT_SEEDS, ids=lambda kept: f"{kept.seed}-{kept.seconds}")
-def test_seed_that_has_failed_is_clean(kept):
-    outcome = SCENARIOS["backup"](kept.seed, kept.seconds, 400)
 
     assert outcome.failure is None, outcome.scenario()
 

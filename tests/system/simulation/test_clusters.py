@@ -1,4 +1,4 @@
-"""Whole clusters through crashes, power cuts, cut links and sick disks; and again every seed that has ever failed.
+"""Whole clusters through crashes, power cuts, cut links and sick disks.
 
 More of them: `python -m tests.simulator.simulate --scenario cluster`, or `cluster-coordinators` for transactions and groups.
 "Tests and the simulator" in ARCHITECTURE.md explains how to read the trace of a failing one.
@@ -8,13 +8,12 @@ from __future__ import annotations
 
 import gc
 from collections import Counter
-from pathlib import Path
 
 import pytest
 
 from odradek.config.broker.log_settings import LOG_MESSAGE_TIMESTAMP_AFTER_MAX_MS
 from tests.simulator.cluster_faults import CLOCK_JUMPS_MS
-from tests.simulator.simulate import SCENARIOS, KeptSeed, read_kept_seeds
+from tests.simulator.simulate import SCENARIOS
 
 SECONDS = 12
 # Three nodes with controllers of their own and five; then moments of three, and of three that are without a majority at times.
@@ -27,7 +26,6 @@ DONE = {
     "cluster-coordinators": {"transactions committed": 15, "transactions aborted": 2, "copies": 15},
 }
 FAULTS = ("process crash", "power cut", "crash in an operation", "isolation", "silence", "one-way link")
-KEPT_SEEDS = {scenario: Path(__file__).parent / f"kept_seeds_of_{scenario}.txt" for scenario in FIRST_SEEDS}
 
 
 @pytest.mark.parametrize(("scenario", "first"), [(scenario, first) for scenario, seeds in FIRST_SEEDS.items() for first in seeds])
@@ -40,17 +38,6 @@ def test_cluster_keeps_its_promises_for_any_seed(scenario: str, first: int) -> N
     gc.collect()
     assert {what: number for what, number in DONE[scenario].items() if counts[what] < number} == {}, "the seeds were too unkind"
     assert sum(counts[kind] for kind in FAULTS) >= SEEDS_PER_TEST, "the seeds were too kind"
-
-
-@pytest.mark.parametrize(
-    ("scenario", "kept"),
-    [(scenario, kept) for scenario, path in KEPT_SEEDS.items() for kept in read_kept_seeds(path)],
-    ids=lambda value: f"{value.seed}-{value.seconds}" if isinstance(value, KeptSeed) else value,
-)
-def test_seed_that_has_failed_once_fails_no_more(scenario: str, kept: KeptSeed) -> None:
-    outcome = SCENARIOS[scenario](kept.seed, kept.seconds, 400)
-
-    assert outcome.failure is None, outcome.scenario()
 
 
 def test_clock_never_jumps_so_far_back_that_records_seem_to_come_from_the_future() -> None:

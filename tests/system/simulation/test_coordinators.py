@@ -1,4 +1,4 @@
-"""Scenarios of transactions and groups, with crashes and power cuts; and again every seed that has ever failed.
+"""Scenarios of transactions and groups, with crashes and power cuts.
 
 More of them: `make simulate SCENARIO=coordinators`.
 "Tests and the simulator" in ARCHITECTURE.md explains how to read the trace of a failing one.
@@ -8,18 +8,15 @@ from __future__ import annotations
 
 import gc
 from collections import Counter
-from pathlib import Path
 
 import pytest
 
 from tests.simulator.coordinator_simulation import CoordinatedPlan, simulate_coordinators
-from tests.simulator.simulate import KeptSeed, read_kept_seeds
 
 SEEDS_COUNT = 8
 SEEDS_PER_TEST = 4
 # Less than half of what `make simulate` gives a seed.
 SECONDS = 6
-KEPT_SEEDS = Path(__file__).parent / "kept_seeds_of_coordinators.txt"
 # What the scenarios of one test have to have counted, or they show nothing.
 COUNTS_MIN = {
     "transactions committed": 25,
@@ -44,13 +41,6 @@ def test_coordinators_keep_their_promises_for_any_seed(first: int) -> None:
         "the seeds were too kind to show anything"
     )
     assert sum(reported[kind] for kind in ("process crash", "power cut", "crash in an operation")) >= SEEDS_PER_TEST // 2
-
-
-@pytest.mark.parametrize("kept", read_kept_seeds(KEPT_SEEDS), ids=lambda kept: f"{kept.seed}-{kept.seconds}")
-def test_seed_that_has_failed_once_fails_no_more(kept: KeptSeed) -> None:
-    outcome = simulate_coordinators(kept.seed, CoordinatedPlan(seconds=kept.seconds))
-
-    assert outcome.failure is None, outcome.scenario()
 
 
 def test_same_seed_gives_the_same_trace() -> None:

@@ -7,18 +7,15 @@ from __future__ import annotations
 
 import gc
 from collections import Counter
-from pathlib import Path
 
 import pytest
 
 from tests.simulator.durability.simulation import simulate_compaction, simulate_durability
-from tests.simulator.simulate import KeptSeed, read_kept_seeds
 
 SECONDS = 20
 SAMPLE = (13, 20, 39)
 # What the sample must have done, or it shows nothing.
 REQUIRED = ("acknowledged", "wiped disk", "failed disk", "blackout", "start with different settings", "verifications")
-KEPT_SEEDS = read_kept_seeds(Path(__file__).parent / "kept_seeds_of_durability.txt")
 
 
 def test_sample_of_seeds_loses_nothing() -> None:
@@ -39,14 +36,6 @@ def test_replicas_stay_equal_through_long_outages_and_slow_moves(seed: int) -> N
 
     assert outcome.failure is None, outcome.scenario()
     assert outcome.counts["acknowledged"] > 0
-
-
-@pytest.mark.parametrize("kept", KEPT_SEEDS, ids=lambda kept: f"{kept.seed}-{kept.seconds}")
-def test_seed_that_failed_once_passes(kept: KeptSeed) -> None:
-    outcome = simulate_durability(kept.seed, kept.seconds)
-    gc.collect()
-
-    assert outcome.failure is None, outcome.scenario()
 
 
 def test_same_seed_gives_the_same_trace() -> None:

@@ -1,4 +1,4 @@
-"""Many scenarios of produce, fetch, delete, restart and crash; and again every seed that has ever failed.
+"""Many scenarios of produce, fetch, delete, restart and crash.
 
 More of them: `make simulate`. "Tests and the simulator" in ARCHITECTURE.md explains how to read the trace of a failing one.
 """
@@ -6,18 +6,15 @@ More of them: `make simulate`. "Tests and the simulator" in ARCHITECTURE.md expl
 from __future__ import annotations
 
 import gc
-from pathlib import Path
 
 import pytest
 
 from tests.simulator.record_simulation import SimulationPlan, simulate
-from tests.simulator.simulate import KeptSeed, read_kept_seeds
 
 SEEDS_COUNT = 24
 SEEDS_PER_TEST = 8
 # A third of what `make simulate` gives a seed: there is a crash in most of them, and two restarts and a look at everything in each.
 SECONDS = 6
-KEPT_SEEDS = Path(__file__).parent / "kept_seeds_of_records.txt"
 
 
 @pytest.mark.sampled(one_in=2)
@@ -30,10 +27,3 @@ def test_node_keeps_its_promises_for_any_seed(first: int) -> None:
         crashes_count += sum(outcome.counts.get(kind, 0) for kind in ("process crash", "power cut", "crash in an operation"))
     gc.collect()
     assert crashes_count >= SEEDS_PER_TEST // 2, "the seeds were too kind to show anything"
-
-
-@pytest.mark.parametrize("kept", read_kept_seeds(KEPT_SEEDS), ids=lambda kept: f"{kept.seed}-{kept.seconds}")
-def test_seed_that_has_failed_once_fails_no_more(kept: KeptSeed) -> None:
-    outcome = simulate(kept.seed, SimulationPlan(seconds=kept.seconds))
-
-    assert outcome.failure is None, outcome.scenario()

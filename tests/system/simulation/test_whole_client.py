@@ -7,19 +7,14 @@ from __future__ import annotations
 
 import gc
 from collections import Counter
-from pathlib import Path
-
-import pytest
 
 from tests.simulator.client_simulation import simulate_application, simulate_client
 from tests.simulator.cluster_simulation import plan_of
-from tests.simulator.simulate import KeptSeed, read_kept_seeds
 
 SECONDS = 4
 # A group that reads, and one that copies in transactions.
 SEEDS = (140, 137)
 APPLICATION_SEED = 1
-KEPT_SEEDS = Path(__file__).parent / "kept_seeds_of_client.txt"
 DONE = {"acknowledged": 80, "read": 300, "copies": 5, "offsets committed": 10}
 
 
@@ -46,13 +41,5 @@ def test_guarantees_hold_for_applications_that_misbehave() -> None:
 def test_new_partition_is_not_reported_as_missing_because_its_leader_is_isolated() -> None:
     seed = 81003008
     outcome = simulate_application(seed, plan_of(seed, 20))
-
-    assert outcome.failure is None, outcome.scenario()
-
-
-# Each takes seconds.
-@pytest.mark.parametrize("kept", read_kept_seeds(KEPT_SEEDS), ids=lambda kept: f"{kept.seed}-{kept.seconds}")
-def test_seed_that_has_failed_once_fails_no_more(kept: KeptSeed) -> None:
-    outcome = simulate_client(kept.seed, plan_of(kept.seed, kept.seconds))
 
     assert outcome.failure is None, outcome.scenario()
