@@ -7,6 +7,7 @@ from joserfc import jws, jwt
 
 from odradek.base.clock import ManualClock
 from odradek.base.errors import SettingError
+from odradek.broker.authentication import token_keys
 from odradek.broker.authentication.login_rules import ListenerLogins
 from odradek.config.broker.security_support import SIGNED_TOKEN_HANDLERS, UNSIGNED_TOKEN_HANDLER
 from odradek.config.broker.table import BROKER_SETTINGS
@@ -126,3 +127,26 @@ def test_configuration_that_would_not_verify_signatures_stops_the_start(given, m
 def test_jaas_entry_of_another_mechanism_or_for_all_listeners_does_not_enable_unsigned_tokens(given):
     with pytest.raises(SettingError, match="cannot verify"):
         listener(given)
+
+
+@pytest.mark.parametrize(
+    ("url", "warning_count"),
+    [
+        ("http://idp.example/keys", 1),
+        ("HTTP://idp.example/keys", 1),
+        ("ftp://idp.example/keys", 1),
+        ("https://idp.example/keys", 0),
+        ("http://127.0.0.1:8080/keys", 0),
+        ("http://localhost/keys", 0),
+        ("http://[::1]/keys", 0),
+        ("file:///keys.json", 0),
+    ],
+)
+def test_keys_that_cross_the_network_without_tls_cause_a_warning(keys, url, warning_count, monkeypatch, caplog):
+    fetched = token_keys._fetched(keys)
+    monkeypatch.setattr(token_keys, "_fetched", lambda url: fetched)
+
+    assert listener({"sasl.oauthbearer.jwks.endpoint.url": url})(signed())
+
+    warnings = [record for record in caplog.records if record.message == "the JWKS is fetched without TLS"]
+    assert ["https:" in record.help for record in warnings] == [True] * warning_count

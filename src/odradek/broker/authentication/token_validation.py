@@ -10,6 +10,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from typing import Final, final
+from urllib.parse import urlsplit
 
 from odradek.base.clock import Clock
 from odradek.base.errors import SettingError
@@ -30,6 +31,7 @@ from odradek.config.broker.table import (
 )
 from odradek.config.setting import Setting
 from odradek.config.settings import LISTENER_PREFIX, Settings
+from odradek.net.loopback import is_private
 from odradek.security.jaas import parse_login_module
 from odradek.security.sasl.bearer import BearerExchange, Claims, TokenRules, unsigned_claims
 from odradek.security.sasl.exchange import Mechanism
@@ -89,7 +91,22 @@ class TokenValidators:
         if rules.issuer is None and not allows_any_issuer:
             self._report_unverified(settings, listener_name, SASL_OAUTHBEARER_EXPECTED_ISSUER, SASL_OAUTHBEARER_ALLOW_UNVERIFIED_ISSUER)
         verify = self._verifier(url, settings.of_listener(listener_name, SASL_OAUTHBEARER_JWKS_ENDPOINT_REFRESH_MS, OAUTHBEARER))
+        self._report_unencrypted(listener_name, url)
         return lambda: BearerExchange(verify, rules)
+
+    def _report_unencrypted(self, listener_name: str, url: str) -> None:
+        """The warning omits the URL, which can contain credentials."""
+        warning = f"{listener_name} {url}"
+        if is_private(url) or urlsplit(url).scheme not in ("http", "ftp") or warning in self._warned:
+            return
+        self._warned.add(warning)
+        log.warning(
+            "the JWKS is fetched without TLS",
+            extra={
+                "listener": listener_name,
+                "help": f"anyone on the network path can forge tokens; use https: or file: in {SASL_OAUTHBEARER_JWKS_ENDPOINT_URL.name}",
+            },
+        )
 
     def _report_unverified(self, settings: Settings, listener_name: str, expected: Setting[object], opt_out: Setting[bool]) -> None:
         """Warn about a claim that has no expected value, or raise SettingError if `opt_out` is explicitly false.
