@@ -10,6 +10,7 @@ import pytest
 
 from odradek.cli.main import main
 from odradek.cli.problems import ExitCode
+from odradek.storage.files.filesystem import RealFileSystem
 from tests.cli.node.test_storage import CLUSTER_ID, properties_file
 
 
@@ -124,3 +125,21 @@ def test_unusable_credentials_prevent_a_start(tmp_path, capsys, protocol, settin
 
     assert code == ExitCode.REFUSED
     assert expected in str(result["problems"])
+
+
+def test_locked_directory_is_a_notice_that_does_not_fail_the_check(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    data = tmp_path / "data"
+    file = properties_file(tmp_path, [data])
+    assert main(["storage", "format", "-s", "-t", CLUSTER_ID, "-c", str(file)]) == ExitCode.DONE
+    lock = RealFileSystem().lock(str(data / ".lock"))
+    assert lock is not None
+
+    code, result = checked(file, capsys)
+    main(["start", "--check", str(file)])
+    verdict = capsys.readouterr().out.splitlines()[0]
+    lock.release()
+
+    assert verdict.endswith("would start once the running node has stopped")
+    assert (code, result["problems"]) == (ExitCode.DONE, [])
+    assert result["notices"] == [f"{data} is locked by a running node; stop that node before the start, or use another directory"]
+    assert checked(file, capsys)[1]["notices"] == []

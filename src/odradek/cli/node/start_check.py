@@ -1,12 +1,12 @@
 """`odradek start --check FILE`: whether the node would start now and could form its cluster, and every reason why not. Nothing is written.
 
-A port or a directory that a running node uses counts as a reason. So does stored data that the node would not serve as Apache Kafka did.
+A port that a running node uses counts as a reason. So does stored data that the node would not serve as Apache Kafka did.
+A locked directory is only a notice, because the check often runs while the node that is to be restarted still holds the lock.
 """
 
 from __future__ import annotations
 
 import json
-import os
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -31,8 +31,10 @@ from odradek.config.settings import Settings
 from odradek.migration.findings import Findings
 from odradek.migration.format_check import FormatCheck
 from odradek.migration.kraft_check import check_stored_logs, check_stored_metadata
+from odradek.storage.directories.log_directory import LOCK_FILE
 from odradek.storage.directories.meta_properties import MetaProperties, read_meta_properties
 from odradek.storage.directories.metadata_location import check_metadata_location
+from odradek.storage.files.exclusive_lock import is_locked
 from odradek.storage.files.filesystem import FileSystem, RealFileSystem
 from odradek.storage.recovery.closed_logs import CLOSED_LOGS
 
@@ -47,6 +49,7 @@ class StartReport:
     directories: dict[str, MetaProperties | None] = field(default_factory=dict)
     problems: list[str] = field(default_factory=list)
     stored: Findings = field(default_factory=Findings)
+    locked_directories: list[str] = field(default_factory=list)
 
     @property
     def all_problems(self) -> list[str]:
@@ -80,6 +83,9 @@ def check(
     report.problems += cluster_problems(settings)
     found = inspect_directories(settings, filesystem)
     report.directories = {path: _identity(filesystem, path) for path in found.directories}
+    report.locked_directories = [path for path in found.directories if is_locked(f"{path}/{LOCK_FILE}")]
+    for path in report.locked_directories:
+        report.stored.notices.append(f"{path} is locked by a running node; stop that node before the start, or use another directory")
     try:
         if plan_format is not None and plan_format(settings) is not None:
             return report
@@ -92,7 +98,7 @@ def check(
         except (OdradekError, OSError) as error:
             report.problems.append(str(error))
     status = status_line()
-    formats = FormatCheck(reads_all=reads_all_batches, is_takeover=not _has_served(settings), show_progress=status.show)
+    formats = FormatCheck(reads_all=reads_all_batches, is_takeover=not _has_served(settings, filesystem), show_progress=status.show)
     check_stored_logs(settings, filesystem, formats, report.stored)
     status.clear()
     check_stored_metadata(settings, filesystem, SystemClock(), report.stored)
@@ -105,10 +111,15 @@ def print_report(report: StartReport, *, as_json: bool) -> int:
     return ExitCode.REFUSED if report.all_problems else ExitCode.DONE
 
 
-def _has_served(settings: Settings) -> bool:
+def _has_served(settings: Settings, filesystem: FileSystem) -> bool:
     """Whether Odradek has run on the node's directories. Earlier releases did not record their location."""
     location = Path(metadata_log_directory(settings), LOCATION_FILE)
-    return any(map(os.path.exists, [location, *(Path(path, CLOSED_LOGS) for path in log_directories(settings))]))
+    closed_logs = [Path(directory, CLOSED_LOGS) for directory in log_directories(settings)]
+    try:
+        return any(filesystem.exists(str(path)) for path in (location, *closed_logs))
+    except OSError:
+        # The report already lists an unreadable directory as a problem.
+        return False
 
 
 def _identity(filesystem: FileSystem, path: str) -> MetaProperties | None:
@@ -126,6 +137,8 @@ def _lines(report: StartReport) -> Iterator[str]:
         yield f"{who} would not start"
     elif report.stored.blockers:
         yield f"{who} is not ready to take over its data"
+    elif report.locked_directories:
+        yield f"{who} would start once the running node has stopped"
     else:
         yield f"{who} would start"
     if settings is not None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import errno
 import fcntl
+import os
 import struct
 import sys
 from typing import Final
@@ -34,3 +35,19 @@ def lock_exclusively(descriptor: int) -> None:
             # The kernel, or a sandbox that emulates it, has no such locks.
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
             fcntl.lockf(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+
+
+def is_locked(path: str) -> bool:
+    """Whether a node holds the lock. False if the file is missing or unreadable.
+
+    This takes no lock, so it cannot make a concurrent start fail. Do not call it in a node: closing a file releases a process's POSIX lock.
+    """
+    try:
+        with open(path, "rb") as file:
+            try:
+                os.lockf(file.fileno(), os.F_TEST, 0)
+            except OSError as error:
+                return error.errno in (errno.EAGAIN, errno.EACCES)
+    except OSError:
+        return False
+    return False
