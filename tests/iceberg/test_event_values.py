@@ -97,6 +97,15 @@ def test_appended_events_are_decoded_unless_the_table_is_older(tmp_path, registr
     assert [[row["day"], row["price"], row["at"]] for row in rows] == [expected] * 2
 
 
+def test_table_may_differ_while_its_source_warns(tmp_path):
+    writer = Writer(tmp_path)
+    writer.commit((1, {"id": 1}))
+    writer.table.set_properties({"odradek.warning.source": "The source has failed"})
+    assert writer.keeping.may_differ
+    writer.table.set_properties({"odradek.warning.source": ""})
+    assert not writer.keeping.may_differ
+
+
 def test_table_that_missed_deletes_may_differ(tmp_path):
     writer = Writer(tmp_path)
     writer.commit((1, {"id": 1}))

@@ -16,6 +16,7 @@ log = logging.getLogger("odradek.tables.keeping")
 WARNING_PROPERTY: Final = "odradek.warning."
 # The warnings of a table that has missed rows or deletes.
 MISSED_PROPERTIES: Final = (WARNING_PROPERTY + Cause.DELETED.value, WARNING_PROPERTY + Cause.TOMBSTONES.value)
+SOURCE_WARNING_PROPERTY: Final = WARNING_PROPERTY + "source"
 CAUGHT_UP_PROPERTY: Final = "odradek.caught-up-ms."
 
 
@@ -51,7 +52,7 @@ class TableCompleteness:
         """`partitions` are those that the table has, or is about to get, rows of. An empty text removes a warning."""
         causes = self._causes | ({Cause.DELETED} if has_lost_records else set())
         wanted = {WARNING_PROPERTY + Cause.EXPIRING.value: ""} | {WARNING_PROPERTY + one.value: one.message(self._name) for one in causes}
-        wanted[f"{WARNING_PROPERTY}source"] = self._topic.source_warning
+        wanted[SOURCE_WARNING_PROPERTY] = self._topic.source_warning
         for name, text in wanted.items():
             if text and not properties.get(name):
                 log.warning("the topic of a keyed table may be incomplete", extra={"topic": self._name, "reason": text})

@@ -21,6 +21,7 @@ from pyiceberg.exceptions import CommitFailedException
 
 from odradek.base.errors import OdradekError
 from odradek.base.identifiers import TopicPartition
+from odradek.broker.tables.undecoded_warning import UNDECODED_HELP, UNDECODED_PROPERTY, UNDECODED_WARNING
 from odradek.changes.differences import Cause, Difference
 from odradek.changes.placeholders import DEFAULT_PLACEHOLDER
 from odradek.client.admin.admin_client import AdminClient, wall_clock_ms
@@ -28,12 +29,12 @@ from odradek.client.admin.core.offset_plan import ToEarliest
 from odradek.client.consumer.arrow_batches import as_table
 from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader
-from odradek.iceberg.completeness import MISSED_PROPERTIES, TableCompleteness
+from odradek.iceberg.completeness import MISSED_PROPERTIES, SOURCE_WARNING_PROPERTY, TableCompleteness
 from odradek.iceberg.event_columns import drop_columns, follow_types
 from odradek.iceberg.keyed_records import KeyedRecords
 from odradek.iceberg.registered_values import RegisteredValues
 from odradek.iceberg.table_history import TableHistory
-from odradek.iceberg.undecoded_values import UNDECODED_HELP, UNDECODED_PROPERTY, UNDECODED_WARNING, has_schema_ids
+from odradek.iceberg.undecoded_values import has_schema_ids
 from odradek.tables.copy_audit import EXACT_PROPERTY, TAG, VERSIONS_PROPERTY, WARNING_PROPERTY, CopyAudit
 from odradek.tables.iceberg_table import DECODES_KEYS_PROPERTY, IcebergTable, TableOwner, with_storable_timestamps
 from odradek.tables.layout import Form, Layout, misfits_text
@@ -114,7 +115,8 @@ class TopicKeeping:
 
     @property
     def may_differ(self) -> bool:
-        return self.is_undecoded or any(self._properties.get(name) for name in (WARNING_PROPERTY, *MISSED_PROPERTIES))
+        warning_names = (WARNING_PROPERTY, SOURCE_WARNING_PROPERTY, *MISSED_PROPERTIES)
+        return self.is_undecoded or any(self._properties.get(name) for name in warning_names)
 
     @property
     def is_undecoded(self) -> bool:

@@ -10,12 +10,6 @@ import pyarrow as pa
 from odradek.records.record import Header
 from odradek.serde.frame import find_frame
 
-UNDECODED_PROPERTY: Final = "odradek.warning.undecoded"
-UNDECODED_HELP: Final = (
-    "set odradek.iceberg.registry on every broker, and drop the table while the log still has all records; "
-    f"to keep the bytes, set the table property {UNDECODED_PROPERTY} to an empty string"
-)
-UNDECODED_WARNING: Final = f"The values have schema ids, but were stored as bytes by a node without a schema registry: {UNDECODED_HELP}."
 # The number of values that are checked in each commit.
 SAMPLE_VALUES_MAX: Final = 100
 _LONG_SIZE: Final = 8

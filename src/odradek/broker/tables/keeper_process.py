@@ -27,6 +27,7 @@ from odradek.base.own_program import own_program
 from odradek.broker.background import Background
 from odradek.broker.tables.assignment import TablesByTopic, cluster_history, is_primary, tables_after
 from odradek.broker.tables.progress import TableProgress
+from odradek.broker.tables.undecoded_warning import UNDECODED_HELP, UNDECODED_PROPERTY
 from odradek.config.broker.own_settings import (
     ICEBERG_CATALOG,
     ICEBERG_COMMIT_INTERVAL_MS,
@@ -122,8 +123,7 @@ class KeeperProcess:
         if count := sum(self._progress.is_undecoded.get(topic, False) for topic in self._wanted):
             yield Problem(
                 f"keyed Iceberg tables of broker {self._node_id} that have undecoded Avro, Protobuf or JSON Schema values: {count}",
-                f"set {ICEBERG_REGISTRY.name} on every broker, and drop the tables that have the property odradek.warning.undecoded "
-                "while their topics still have all records",
+                f"for each table that has the property {UNDECODED_PROPERTY}, {UNDECODED_HELP}",
                 is_early_warning=True,
             )
 
