@@ -32,6 +32,7 @@ SCALARS = [
     ({"type": "string"}, ["", "a", "ü😀\0", "x" * 200]),
     ({"type": "bytes"}, [b"", b"\xff\x00"]),
     ({"type": "int", "logicalType": "date"}, [-1, 20_000]),
+    ({"type": "int", "logicalType": "time-millis"}, [0, 1, 86_399_999]),
     ({"type": "long", "logicalType": "timestamp-millis"}, LONGS),
     ({"type": "long", "logicalType": "timestamp-micros"}, LONGS),
     ({"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}, DECIMALS),
@@ -116,6 +117,18 @@ def test_bulk_decoding_equals_the_shared_reader(monkeypatch):
                     patch.setattr("odradek.sql.engines.adhoc.avro_cursor._READS_MIN", 10**6)
                     patch.delattr(RegisteredColumns, "_one_by_one")
                 assert outcome(formats, columns, used, batch) == expected, f"seed {seed}"
+
+
+def test_time_outside_its_day_makes_only_its_record_unreadable(monkeypatch):
+    monkeypatch.setattr("odradek.sql.engines.adhoc.avro_cursor._READS_MIN", 10**6)
+    formats = Formats(MemoryRegistry())
+    schema, _ = record({"t": ({"type": "int", "logicalType": "time-millis"}, None)})
+    prefix = formats.registry.register("t-value", Schema(json.dumps(schema))).to_bytes(5, "big")
+    columns, _ = formats.infer(format_spec("AVRO"), "t", False)
+
+    for invalid in (-1, 86_400_000):
+        _, misfit_count = outcome(formats, columns, [0], [prefix + encoded("int", count) for count in (0, invalid, 86_399_999)])
+        assert misfit_count == 1
 
 
 def test_bulk_decoding_of_a_stream_equals_the_shared_reader(monkeypatch):

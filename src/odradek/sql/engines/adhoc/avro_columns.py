@@ -19,10 +19,11 @@ from odradek.serde.errors import SerdeError
 from odradek.serde.formats.codec import Codec, Decoding, open_codec
 from odradek.serde.projection import ProjectionResolver
 from odradek.serde.registered_schema import Schema
-from odradek.sql.engines.adhoc.avro_cursor import AvroCursor, Irregular, Numbers
+from odradek.sql.engines.adhoc.avro_cursor import AvroCursor, Irregular, Numbers, within
 from odradek.sql.engines.duck.storage import storage_of
 from odradek.sql.errors import SqlError
 from odradek.sql.language.formats.adaptation import MICROSECOND_TIMES, UNSUPPORTED, TimeCount, matched_fields
+from odradek.sql.language.formats.scalars import INTEGER_RANGES
 from odradek.sql.language.formats.schema_types import outline_of, sql_type_of
 from odradek.sql.language.types.sql_types import (
     BIGINT,
@@ -257,7 +258,15 @@ def _scalar(node: nodes.Primitive | nodes.EnumType | nodes.FixedType, sql_type: 
             numbers, at = cursor.long(at, is_wanted=is_wanted)
         else:
             numbers, at = cursor.number(at, {"boolean": "u1", "float": "<f4", "double": "<f8"}[name])
-        return pa.array(numbers).cast(stored) if is_wanted else None, at
+        if not is_wanted:
+            return None, at
+        array = pa.array(numbers)
+        # The reader of rows judges an invalid `int` or a time outside its day.
+        if name == "int":
+            array = array.cast(pa.int32())
+        if sql_type == TIME:
+            array = within(*INTEGER_RANGES["TIME"], array)
+        return array.cast(stored), at
 
     return read
 

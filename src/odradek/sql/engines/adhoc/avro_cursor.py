@@ -6,6 +6,7 @@ from typing import Any, Final, TypeAlias, final
 
 import numpy as np
 import pyarrow as pa
+import pyarrow.compute as pc
 from numpy.typing import NDArray
 
 Numbers: TypeAlias = NDArray[Any]
@@ -19,6 +20,14 @@ _READS_MIN: Final = 500
 
 class Irregular(Exception):
     """Some of the records are malformed or unusual, so all of them must be decoded one by one."""
+
+
+def within(lowest: int, highest: int, array: pa.Array) -> pa.Array:
+    """Return `array`. Raises Irregular if one of its numbers is outside the bounds."""
+    extremes = pc.min_max(array).as_py()
+    if not all(lowest <= (number or 0) <= highest for number in extremes.values()):
+        raise Irregular
+    return array
 
 
 @final

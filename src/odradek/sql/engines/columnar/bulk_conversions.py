@@ -17,7 +17,7 @@ import pyarrow.compute as pc
 from odradek.changes.column_types import connect_name, logical_type
 from odradek.changes.placeholders import DEFAULT_PLACEHOLDER
 from odradek.changes.source_types import split_database_collation
-from odradek.sql.engines.adhoc.avro_cursor import AvroCursor, Irregular
+from odradek.sql.engines.adhoc.avro_cursor import AvroCursor, Irregular, within
 from odradek.sql.engines.adhoc.raw_records import value_bounds
 from odradek.sql.engines.columnar.arrays import arrow_of, flags_of
 from odradek.sql.engines.duck.storage import storage_of
@@ -82,10 +82,10 @@ def _vectorized(written: Type, column: Column, is_from_postgres: bool) -> Conver
     if kinds in _UNCHANGED:
         return lambda array: array.cast(storage.arrow)
     if kinds in _COUNTS:
-        return partial(_within, *INTEGER_RANGES[declared.base])
+        return partial(within, *INTEGER_RANGES[declared.base])
     if kinds in _MICROSECONDS and logical.unit != "ns":
         factor = PER_SECOND["us"] // PER_SECOND[logical.unit]
-        return lambda array: _within(-_MICROSECONDS_MAX, _MICROSECONDS_MAX, pc.multiply_checked(array, factor))
+        return lambda array: within(-_MICROSECONDS_MAX, _MICROSECONDS_MAX, pc.multiply_checked(array, factor))
     if kinds == ("string", "TIMESTAMP_TZ"):
         return _utc_times
     if written.kind == "decimal" and isinstance(declared, DecimalType) and written.scale == declared.scale and storage.is_plain:
@@ -95,13 +95,6 @@ def _vectorized(written: Type, column: Column, is_from_postgres: bool) -> Conver
         source_type, _ = split_database_collation(column.source_type)
         return None if source_type else lambda array: array
     return None
-
-
-def _within(lowest: int, highest: int, array: pa.Array) -> pa.Array:
-    extremes = pc.min_max(array).as_py()
-    if not all(lowest <= (number or 0) <= highest for number in extremes.values()):
-        raise Irregular
-    return array
 
 
 def _utc_times(texts: pa.Array) -> pa.Array:

@@ -121,11 +121,29 @@ def _sort_key(key: SortKey, index: int) -> Callable[[Row], bytes]:
     elif sql_type in (DOUBLE, STRING, BYTES):
         encode = _ordered_double if sql_type == DOUBLE else _ordered_text
     else:
-        # The first of the nine bytes is 1, as below.
-        zero, sign = 3 * _SIGN - key.descending, -1 if key.descending else 1
-        return lambda row: null if (value := row[index]) is None else (zero + sign * value).to_bytes(9)
+        return _integer_sort_key(key, index, null)
     table = _INVERTED if key.descending else None
     return lambda row: null if (value := row[index]) is None else b"\1" + encode(value).translate(table)
+
+
+def _integer_sort_key(key: SortKey, index: int, null: bytes) -> Callable[[Row], bytes]:
+    """For a value of 64 bits, the first of the nine bytes is 1, as for the other types.
+
+    Releases before 0.7.0 could store a larger time. If it has a key, that must stay the same, so that its row can be retracted.
+    """
+    zero, sign = 3 * _SIGN - key.descending, -1 if key.descending else 1
+
+    def encode(row: Row) -> bytes:
+        value: int | None = row[index]
+        try:
+            return null if value is None else (zero + sign * value).to_bytes(9)
+        except OverflowError:
+            raise OverflowError(
+                f"A {key.variable.type} value does not fit 64 bits, so it cannot be sorted. "
+                "Recompute the view if an earlier release has stored that value."
+            ) from None
+
+    return encode
 
 
 def _ordered_array(item_key: Callable[[Row], bytes], items: Sequence[Any]) -> bytes:

@@ -11,6 +11,7 @@ from odradek.sql.language.formats.adaptation import MICROSECOND_TIMES
 from odradek.sql.language.formats.json_coercion import coercion
 from odradek.sql.language.formats.schema_types import outline_of, value_reader
 from odradek.sql.language.formats.standard_values import from_text
+from odradek.sql.language.formats.time_ranges import FINITE_MAX
 from odradek.sql.language.functions.iso_time import finer_unit, parse_timestamp
 from odradek.sql.language.functions.standard.intervals import DAY, interval, split
 from odradek.sql.language.functions.standard.timestamps import INFINITY
@@ -21,8 +22,6 @@ from odradek.values.model import ANY, PER_SECOND, TIME_KINDS, Type
 _FINER_FRACTION: Final = re.compile(r"\.[0-9]{3}0*[1-9]")
 _INTEGERS: Final = ("INTEGER", "BIGINT")
 _NUMBERS: Final = (*_INTEGERS, "DECIMAL", "DECFLOAT", "DOUBLE")
-# Debezium writes PostgreSQL's infinite timestamps as numbers beyond this one, in every unit.
-_FINITE_MAX: Final = 9_223_372_036_000_000_000
 
 
 class TruncatedTime(ValueError):
@@ -80,7 +79,7 @@ class ColumnRules(NamedTuple):
         may_truncate = not self.is_key and wanted.kind != "date" and (pinned.kind not in TIME_KINDS or _per_day(pinned) > new)
 
         def convert(count: int) -> Any:
-            if declared.base in MICROSECOND_TIMES and abs(count) > _FINITE_MAX:
+            if declared.base in MICROSECOND_TIMES and abs(count) > FINITE_MAX:
                 return INFINITY if count > 0 else -INFINITY
             whole, rest = divmod(int(count) * new, old)
             if rest and not may_truncate:
@@ -88,7 +87,7 @@ class ColumnRules(NamedTuple):
             if declared.base not in MICROSECOND_TIMES:
                 return coerce(whole)
             # PostgreSQL's last 30 years fit 64 bits of milliseconds, but not of microseconds.
-            if abs(whole) > _FINITE_MAX:
+            if abs(whole) > FINITE_MAX:
                 raise ValueError("The time does not fit 64 bits of microseconds")
             return whole
 

@@ -39,6 +39,7 @@ from odradek.sql.language.formats.schema_types import decoder_of, encoder_of
 from odradek.sql.language.formats.spec import AS_WRITTEN, CONTAINER_TYPES, KAFKA_TYPES, FormatSpec
 from odradek.sql.language.formats.standard_values import with_leaves
 from odradek.sql.language.formats.time_counts import with_parts
+from odradek.sql.language.formats.time_ranges import time_check
 from odradek.sql.language.formats.view_encoding import exact_field, plain_format, record_columns, record_conversion, row_conversion
 from odradek.sql.language.types.schema import Column
 from odradek.sql.language.types.sql_types import (
@@ -179,21 +180,22 @@ class Formats:
 
             if spec.name == "JSON" or self.registry is None or not any(_is_time(part) for one in types for part in nested_types(one)):
                 return reader_of(columns)
-            return _converting_times(reader_of, self._registered(spec, topic, is_key), spec, columns, is_key, fail)
+            read_times = _converting_times(reader_of, self._registered(spec, topic, is_key), spec, columns, is_key, fail)
+            return _checking_times(read_times, columns, used, fail)
         if spec.name == "KAFKA":
             return text_reader(fail) if types[0] == STRING else _guarded(kafka_reader(types[0]), fail)
         if spec.name == "DELIMITED":
             return _guarded(delimited_reader(types, spec.properties.get("delimiter", ",")), fail)
         if not spec.uses_registry:
             decode_payload = decoder_of(_own_schema(spec, columns), _record_type(spec, columns))
-            return _guarded(lambda data: tuple(decode_payload(data).values()), fail)
+            return _checking_times(_guarded(lambda data: tuple(decode_payload(data).values()), fail), columns, used, fail)
         decode = self._registered(spec, topic, is_key).decoder(_record_type(spec, columns))
 
         def read_row(data: bytes, headers: Sequence[Header]) -> Row | None:
             value = decode(data, headers)
             return None if value is None else (value,) if spec.unwrap else tuple(value.values())
 
-        return _guarded(read_row, fail, takes_headers=True)
+        return _checking_times(_guarded(read_row, fail, takes_headers=True), columns, used, fail)
 
     def key_ambiguity(self, spec: FormatSpec, keys: Sequence[Column], topic: str) -> Callable[[bytes], str | None] | None:
         """Return the function that explains why a key could be misread, or None if no key can. A `reader` reads it as a binary number."""
@@ -304,6 +306,15 @@ def _guarded(convert: Callable[..., Any], fail: Callable[[Exception], Exception]
             raise fail(error) from error
 
     return guarded
+
+
+def _checking_times(
+    read: Reader, columns: Sequence[Column], used: Collection[str] | None, fail: Callable[[Exception], Exception]
+) -> Reader:
+    if (check_row := time_check(columns, used)) is None:
+        return read
+    check = _guarded(nullable(check_row), fail)
+    return lambda data, headers=(): check(read(data, headers))
 
 
 def _checking_raw_keys(read: Reader, column: Column, fail: Callable[[Exception], Exception]) -> Reader:

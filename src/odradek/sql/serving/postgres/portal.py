@@ -153,5 +153,8 @@ def _out_of_range(columns: Sequence[Column], encoders: Sequence[Callable[[Any], 
                 encode_value(value)
         except ENCODING_ERRORS:
             names.append(column.name)
-    hint = "Cast it to STRING. For a year outside 1 to 9999, omit the row, or list the column in its source's TEXT COLUMNS."
+    hint = (
+        "For a year outside 1 to 9999, omit the row with WHERE, or list the column in its source's TEXT COLUMNS. "
+        "Cast any other value to STRING."
+    )
     return PostgresError(DATA_EXCEPTION, f"a value is out of range for its PostgreSQL type, in {', '.join(names)}", hint=hint)

@@ -68,14 +68,13 @@ EVIDENCE = {
 }
 
 
-class Case:
-    def __init__(self, seed):
-        rng, registry = random.Random(seed), MemoryRegistry(checks_compatibility=False)
-        self.seed, self.is_large = seed, seed % LARGE_ONE_IN == 0
-        is_standard = rng.random() < 0.6
-        given = {"ksql.dialect": "standard", "ksql.timezone": rng.choice(("UTC", "UTC", "Asia/Kathmandu"))} if is_standard else {}
+class DeclaredTopics:
+    """Plans and runs queries of these topics. `given` has the settings."""
+
+    def __init__(self, given, registry, topics, *, seed=0, is_large=False):
+        self.seed, self.is_large = seed, is_large
         self._settings = SqlSettings(VIEW_SETTINGS | given)
-        self._topics = generate_topics(rng, registry, 6_000 if self.is_large else 400, is_standard=is_standard)
+        self._topics = topics
         self._partitions = {topic.name: topic.partitions for topic in self._topics}
         formats = Formats(registry).with_dialect(Dialect.of(given))
         self._environment = Environment(formats, Functions(), self._topic, self._settings.planning, infer_stream=self._inferred)
@@ -83,9 +82,6 @@ class Case:
         for topic in self._topics:
             self._catalog = self._command(topic.declaration).catalog
         self.declarations = [str(given), *(topic.declaration for topic in self._topics)]
-        queries = Queries(rng, has_key=" KEY," in self._topics[0].declaration)
-        self.statements = [queries.view(f"v{number}") for number in range(VIEW_COUNT)]
-        self.statements += [queries.persistent_query(f"p{number}") for number in range(PERSISTENT_COUNT)]
 
     def _topic(self, name):
         return TopicInfo(self._partitions[name], 1) if name in self._partitions else None
@@ -128,6 +124,18 @@ class Case:
         counts["entries of the processing log"] += sum(map(len, run.failures.values())) * uses_columns
         written = {place: records for place, records in run.logs.items() if records and place[0] not in self._partitions}
         return _view_outcome(run, plan, written) if is_view else {"commits": run.commits, "log": repr(dict(run.failures))} | written
+
+
+class Case(DeclaredTopics):
+    def __init__(self, seed):
+        rng, registry = random.Random(seed), MemoryRegistry(checks_compatibility=False)
+        is_large, is_standard = seed % LARGE_ONE_IN == 0, rng.random() < 0.6
+        given = {"ksql.dialect": "standard", "ksql.timezone": rng.choice(("UTC", "UTC", "Asia/Kathmandu"))} if is_standard else {}
+        topics = generate_topics(rng, registry, 6_000 if is_large else 400, is_standard=is_standard)
+        super().__init__(given, registry, topics, seed=seed, is_large=is_large)
+        queries = Queries(rng, has_key=" KEY," in topics[0].declaration)
+        self.statements = [queries.view(f"v{number}") for number in range(VIEW_COUNT)]
+        self.statements += [queries.persistent_query(f"p{number}") for number in range(PERSISTENT_COUNT)]
 
 
 def _view_outcome(run, plan, written):
