@@ -1,5 +1,6 @@
 """Restarts and large transactions on a secured server, with a scripted source. A kill is a stop that saves no view."""
 
+import asyncio
 import random
 import threading
 from collections import Counter
@@ -14,7 +15,7 @@ from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.sql.engines.columnar.differences import SnapshotDifference
 from odradek.sql.engines.maintenance.limits import Limits
 from odradek.sql.engines.maintenance.maintainer import Maintainer
-from odradek.sql.runtime.circuits import checkpoint_turns, view_checkpoint
+from odradek.sql.runtime.circuits import checkpoint_turns, circuit, resting, view_checkpoint
 from odradek.sql.runtime.circuits.checkpoint_turns import CheckpointTurns
 from odradek.sql.runtime.circuits.publication import Publication
 from odradek.sql.runtime.circuits.view_records import RecordEncoder
@@ -126,6 +127,41 @@ def test_saved_rows_do_not_rest_while_another_server_seems_to_publish_them(books
         assert books.run("SELECT * FROM @billed") == [(1, 1)]
     eventually(lambda: books.run("SELECT * FROM @billed"), [(1, 5)])
     assert view.may_rest
+
+
+def test_read_waits_once_for_all_resting_views_that_do_not_catch_up(books, monkeypatch):
+    waits, wake_views = [], circuit.Circuit.wake_views
+
+    async def counting_waits(*arguments):
+        has_waited = asyncio.Event()
+        asyncio.get_running_loop().call_soon(has_waited.set)
+        await wake_views(*arguments)
+        waits.append(has_waited.is_set())
+
+    def are_resting():
+        books.platform.engine.services.loop.call_soon_threadsafe(runner.circuit.update_resting)
+        return all(view.is_resting for view in runner.circuit.views)
+
+    monkeypatch.setattr(resting, "AWAKE_S", 0.5)
+    monkeypatch.setattr(resting, "ROUND_S", 3_600)
+    monkeypatch.setattr(circuit, "_RETURN_WAIT_S", 1.0)
+    runner = books.runner("balance")
+    for view in runner.circuit.views:
+        view.is_published_elsewhere = lambda: True
+    wait_until(are_resting)
+    earlier = runner.circuit.front.version.position.transactions
+    with blocked_jobs():
+        books.commit()
+        table_read = f"SELECT * FROM {books.name}.invoices, {books.name}.lines"
+        eventually(lambda: books.run(table_read), [(1, 2, 1, 2)])
+        wait_until(lambda: runner.circuit.front.version.position.transactions != earlier)
+        monkeypatch.setattr(circuit.Circuit, "wake_views", counting_waits)
+
+        assert books.run("SELECT * FROM @balance") == [(1, 1)]
+
+        assert "shows an earlier commit" in " ".join(books.notices)
+        assert waits.count(True) == 1
+    eventually(lambda: books.run("SELECT * FROM @balance"), [(2, 2)])
 
 
 def test_kill_continues_from_the_last_checkpoint_but_shows_no_rows_from_before_the_topic(books, calls, monkeypatch):

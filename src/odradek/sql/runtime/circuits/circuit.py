@@ -55,7 +55,7 @@ _PACE_S_MAX: Final = 0.25
 _WAITING_POLLS_S: Final = Backoff(0.05, 1.0)
 # How long a reader who accepts an earlier commit waits for a view that is advancing.
 REJOIN_WAIT_S: Final = 2.0
-# How long a reader waits for a view that has rested.
+# How long a statement waits for all the views that have rested.
 _RETURN_WAIT_S: Final = 30.0
 # A view that has been unable to advance for this long lets go of its inputs.
 RELEASE_MS: Final = 60_000
@@ -66,6 +66,20 @@ _LOAD_DELAY_S: Final = 2.0
 
 # The result of a frame, a checkpoint, the rows after an upkeep, or None for a checkpoint or a topic without any.
 _Outcome: TypeAlias = Computed | Reopened | TableSnapshot | None
+
+
+@final
+class ReturnDeadline:
+    """Ends all of one statement's waits for views that have rested. It runs from the first wait."""
+
+    def __init__(self) -> None:
+        self._deadline_s: float | None = None
+
+    def start(self, now_s: float) -> float:
+        """Return the deadline, which an earlier wait may have set."""
+        if self._deadline_s is None:
+            self._deadline_s = now_s + _RETURN_WAIT_S
+        return self._deadline_s
 
 
 @final
@@ -139,11 +153,11 @@ class Circuit:
             view.read_s = now_s
         return not any(view.has_rested and not view.is_stopped for view in views)
 
-    async def wake_views(self, views: Collection[CircuitView]) -> None:
+    async def wake_views(self, views: Collection[CircuitView], deadline: ReturnDeadline) -> None:
         """Wait until those that have rested have caught up. A view that takes too long, or cannot advance, is then detached."""
         if self.note_read(views):
             return
-        deadline_s = self._loop.time() + _RETURN_WAIT_S
+        deadline_s = deadline.start(self._loop.time())
         self.update_resting()
         while self._loop.time() < deadline_s and any(view.job is not None for view in self.views):
             if self.note_read([view for view in views if view.lasting_obstacle() is None]):

@@ -11,7 +11,7 @@ from odradek.client import TopicPartition
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.sql.engines.views.problems import FAILED, UNWRITABLE, error_counts, warnings_of
 from odradek.sql.language.catalog.databases import DatabaseSource
-from odradek.sql.runtime.circuits.circuit import Circuit
+from odradek.sql.runtime.circuits.circuit import Circuit, ReturnDeadline
 from odradek.sql.runtime.circuits.publication import Publication
 from odradek.sql.runtime.circuits.view_output import Result, ViewOutput
 from odradek.sql.runtime.ddl.view_query import view_plan_of
@@ -171,7 +171,7 @@ class CircuitProgress:
         view, circuit = self._view, self._circuit
         if view.lasting_obstacle() is not None:
             return None
-        await circuit.wake_views([view])
+        await circuit.wake_views([view], ReturnDeadline())
         number = await circuit.latest_number(ticks=any(member.uses_clock for member in (view, *view.ancestors)))
         while (result := self._output.result) is None or result.frame.number < number:
             if not is_wanted() or view.lasting_obstacle() is not None:

@@ -231,6 +231,3 @@ class CircuitRunner(Runner):
         if member.is_remote or self.circuit.is_attached(member):
             return None
         return member.lasting_obstacle() if member.has_rested else member.obstacle()
-
-    async def wake(self) -> None:
-        await self.circuit.wake_views([self.member])

@@ -32,6 +32,7 @@ from odradek.sql.language.syntax.statements import Print, Statement
 from odradek.sql.language.types.schema import Column
 from odradek.sql.language.types.sql_types import Row
 from odradek.sql.results import Rows
+from odradek.sql.runtime.circuits.circuit import ReturnDeadline
 from odradek.sql.runtime.databases.source_catalogs import SourceCatalogs
 from odradek.sql.runtime.ddl.view_commands import suggesting_view
 from odradek.sql.runtime.followed.versions import TableState
@@ -375,7 +376,7 @@ class ClientQueries:
         statement.watch = check.watch
         check.add(await self._tables.prepare(names, statement.settings))
         await check.before_read()
-        followed = self._new_followed(statement, names, check.watch, check.add)
+        followed = self._new_followed(statement, names, check.watch, check.add, check.return_deadline)
         # Waiting for a table, or failing to, would reveal its state.
         for topic in followed.topics:
             await statement.reads.read(topic)
@@ -389,13 +390,18 @@ class ClientQueries:
         return await permissions.thread.run_if(not statement.is_light, find)
 
     def _new_followed(
-        self, statement: _Statement, names: Sequence[str], watch: TableWatch | None, warn: Callable[[Sequence[Finding]], None]
+        self,
+        statement: _Statement,
+        names: Sequence[str],
+        watch: TableWatch | None,
+        warn: Callable[[Sequence[Finding]], None],
+        return_deadline: ReturnDeadline,
     ) -> StatementTables:
         permissions = statement.reads.permissions
         sources = permissions.visible().catalog.sources
         views = [sources[name] for name in names if name in sources and sources[name].view is not None]
         statement.followed = StatementTables(
-            self._services, self._queries, self.warnings, views, watch, statement.settings, permissions, warn
+            self._services, self._queries, self.warnings, views, watch, statement.settings, permissions, warn, return_deadline
         )
         statement.reads.versioned.update(statement.followed.topics)
         return statement.followed
@@ -407,7 +413,7 @@ class ClientQueries:
         names = await self._names(statement) if self.state.catalog.databases else []
         used = None if statement.planned is None else statement.planned.plan.used
         watch = self.databases.watch(names, statement.reads.permissions.caller, used)
-        return self._new_followed(statement, names, watch, lambda _: None)
+        return self._new_followed(statement, names, watch, lambda _: None, ReturnDeadline())
 
     async def _without_duckdb(self, statement: _Statement, planned: Planned, *, rejects_faults: bool) -> tuple[Route, Rows | None]:
         """Return the route that answers this run, and its rows unless that is DuckDB."""

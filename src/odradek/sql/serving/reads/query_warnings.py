@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from itertools import permutations
@@ -15,6 +15,8 @@ from odradek.client.history.table_watch import stored_warnings
 from odradek.sql.engines.views.problems import faults_of, warnings_of
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import INCOMPLETE, Finding
+from odradek.sql.runtime.circuits.circuit import Circuit, ReturnDeadline
+from odradek.sql.runtime.circuits.circuit_view import CircuitView
 from odradek.sql.runtime.databases.source_health import Origin, SourceHealth, finding_of
 from odradek.sql.runtime.ddl.view_migrations import replan_cause
 from odradek.sql.runtime.ddl.view_query import view_plan_of
@@ -92,11 +94,16 @@ class QueryWarnings:
             await self.of_query(query_id)
             due_times_s[query_id] = max(due_times_s.get(query_id, 0), started_s + _AGE_S_MAX)
 
-    async def wake_views(self, sources: Sequence[str]) -> None:
+    async def wake_views(self, sources: Sequence[str], deadline: ReturnDeadline) -> None:
         """The faults of a view that has rested on this server are those of an earlier commit."""
+        by_circuit: defaultdict[Circuit, list[CircuitView]] = defaultdict(list)
         for runner in map(self._queries.runners.get, self._feeding(sources)):
             if isinstance(runner, CircuitRunner):
-                await runner.wake()
+                by_circuit[runner.circuit].append(runner.member)
+        # The circuits catch up concurrently, so that a slow one does not use up the time of the others.
+        waits = [circuit.wake_views(views, deadline) for circuit, views in by_circuit.items() if not circuit.note_read(views)]
+        if waits:
+            await asyncio.gather(*waits)
 
     async def await_stale_views(self, sources: Sequence[str]) -> None:
         """Check a view that seems too stale again. Its last check may only be old, as after an outage of its source."""

@@ -9,6 +9,7 @@ from typing import Final, final
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import Finding, reject_faults
 from odradek.sql.results import Rows
+from odradek.sql.runtime.circuits.circuit import ReturnDeadline
 from odradek.sql.runtime.server.permissions import Reads
 from odradek.sql.runtime.server.settings import ALLOW_INCOMPLETE, CATCH_UP_MS, OWN_WRITES, SqlSettings
 from odradek.sql.runtime.server.visibility import reads_all
@@ -42,12 +43,13 @@ class ReadCheck:
         # After `attach`, the warnings that any read of these sources would get now. None if there is a fault, or this read had to wait.
         self.lasting_warnings: list[str] | None = None
         self.watch = databases.watch(sources, self._caller, used)
+        self.return_deadline = ReturnDeadline()
 
     def add(self, findings: Sequence[Finding]) -> None:
         self._found += findings
 
     async def before_read(self) -> None:
-        await self._warnings.wake_views(self._sources)
+        await self._warnings.wake_views(self._sources, self.return_deadline)
         if self.rejects_faults:
             await self._warnings.await_stale_views(self._sources)
         await self._warnings.refresh(self._sources, force=self._needs_latest)

@@ -20,7 +20,7 @@ from odradek.sql.errors import SqlError
 from odradek.sql.faults import INCOMPLETE, Finding, IncompleteResult
 from odradek.sql.language.catalog.databases import DatabaseSource
 from odradek.sql.language.catalog.model import Source
-from odradek.sql.runtime.circuits.circuit import Circuit
+from odradek.sql.runtime.circuits.circuit import Circuit, ReturnDeadline
 from odradek.sql.runtime.followed.read_positions import START
 from odradek.sql.runtime.followed.source_follower import Found, NoVersion, SourceFollower, Wanted
 from odradek.sql.runtime.followed.versions import PIN_MS_MAX, PINNED_VERSIONS_MAX, Pin, TableState, Version
@@ -56,6 +56,7 @@ class StatementTables:
         settings: SqlSettings,
         permissions: Permissions,
         warn: Callable[[Sequence[Finding]], None],
+        return_deadline: ReturnDeadline,
     ) -> None:
         # By name. It lacks a table that has to be read from its topic.
         self.states: dict[str, TableState] = {}
@@ -65,6 +66,7 @@ class StatementTables:
         self._views = views
         self._watch = watch
         self._warn = warn
+        self._return_deadline = return_deadline
         self._settings = settings
         self._caller = permissions.caller
         self._session = permissions.versions
@@ -183,7 +185,8 @@ class StatementTables:
         if pin is not None:
             return _pinned(pin, wanted)
         if circuit is not None:
-            await circuit.wake_views([view for view in circuit.views if self._session.is_repeatable or view.name in wanted])
+            needed = [view for view in circuit.views if self._session.is_repeatable or view.name in wanted]
+            await circuit.wake_views(needed, self._return_deadline)
         age_ms_max, timeout_s = self._limits(database)
         required = self._session.required(follower)
         finding = (circuit or follower).version_with(wanted, age_ms_max=age_ms_max, timeout_s=timeout_s, at_least=required)
