@@ -37,6 +37,8 @@ class RowStream:
     def __init__(self, rows: Rows, media_type: str) -> None:
         # More fields of the header element.
         self.extras: dict[str, str] = {}
+        # The next element of /query carries these. ksqlDB's client ignores an unknown key, but rejects an element without a known one.
+        self.late_warnings: list[str] = []
         self._rows = rows
         self._media_type = media_type
         self._convert = row_to_json(rows.columns, rows.dialect.zone)
@@ -54,6 +56,11 @@ class RowStream:
             return b"".join([encode(value) + b"\n" for value in values])
         return b"".join([b",\n" + encode(value) for value in values])
 
+    def _query_elements(self, elements: list[dict[str, Any]]) -> bytes:
+        if elements and self.late_warnings:
+            elements[0]["warnings"], self.late_warnings = self.late_warnings, []
+        return self._elements(elements)
+
     def head(self) -> bytes:
         rows = self._rows
         if rows.is_text:
@@ -68,21 +75,27 @@ class RowStream:
         if self._rows.is_text:
             return "".join(f"{line}\n" for (line,) in batch).encode()
         if self._media_type == KSQL_JSON:
-            return self._elements(list(map(self._row, batch)))
+            return self._query_elements(list(map(self._row, batch)))
         return self._elements([self._convert(row) for row in batch if type(row) is not Tombstone])
 
     def notes(self, kind: str, texts: Sequence[str]) -> bytes:
-        return self._elements([{kind: text} for text in texts]) if self._media_type == KSQL_JSON and not self._rows.is_text else b""
+        if self._media_type != KSQL_JSON or self._rows.is_text:
+            return b""
+        return self._query_elements([{kind: text} for text in texts])
 
     def tail(self, error: Exception | None, *, with_warnings: bool) -> bytes:
         rows = self._rows
         if rows.is_text:
             return b"" if error is None else f"Error: {error_json(error)['message']}\n".encode()
         tail = self.notes("warning", rows.take_warnings()) if with_warnings else b""
-        if error is not None:
-            tail += self._elements([{"errorMessage": error_json(error)} if self._media_type == KSQL_JSON else error_json(error)])
+        if error is not None and self._media_type == KSQL_JSON:
+            tail += self._query_elements([{"errorMessage": error_json(error)}])
+        elif error is not None:
+            tail += self._elements([error_json(error)])
         elif rows.final_message is not None:
             tail += self.notes("finalMessage", [rows.final_message])
+        elif self.late_warnings:
+            tail += self.notes("finalMessage", [" ".join(f"Warning: {text}" for text in self.late_warnings)])
         return tail if self._media_type == DELIMITED else tail + b"]"
 
 
@@ -136,8 +149,15 @@ async def stream_rows(
     if rows.may_have_tombstones and media_type not in (KSQL_JSON, PROTOBUF):
         rows.warnings.append(_DELETIONS)
     in_headers = [] if has_notes else await _add_warning_headers(exchange, rows)
+
+    def collect_late_warnings() -> None:
+        if not has_notes:
+            stream.late_warnings += [text for text in rows.take_warnings() if text not in in_headers]
+
     if rows.complete is not None:
-        await exchange.respond(stream.head() + stream.batch(rows.complete) + stream.tail(None, with_warnings=has_notes), 200, media_type)
+        body = stream.head() + stream.batch(rows.complete)
+        collect_late_warnings()
+        await exchange.respond(body + stream.tail(None, with_warnings=has_notes), 200, media_type)
         return None
     if has_notes and rows.final_message is None:
         rows.final_message = "Query Completed"
@@ -156,6 +176,9 @@ async def stream_rows(
         try:
             async with nullcontext() if progress is None else progress.waiting(is_enabled=is_eager):
                 batch = await anext(rows)
+            if is_eager:
+                # A push query may never end, so its warnings cannot wait for the final element.
+                collect_late_warnings()
             data = stream.batch(batch) + stream.notes("warning", rows.take_warnings() if has_notes else ())
         except StopAsyncIteration:
             break
@@ -163,8 +186,7 @@ async def stream_rows(
             error = raised
             break
         await exchange.write(framed(data) or (b"\n" if rows.is_push and not batch and media_type == KSQL_JSON else b""))
-    if not has_notes and rows.final_message is None and (later := [one for one in rows.warnings if one not in in_headers]):
-        rows.final_message = " ".join(f"Warning: {one}" for one in later)
+    collect_late_warnings()
     tail = stream.tail(error, with_warnings=has_notes)
     await exchange.write(tail.removeprefix(b",\n") if is_eager else tail, is_last=True)
     return error
