@@ -38,6 +38,7 @@ from odradek.sql.runtime.ddl.change_notices import change_notices, known_types, 
 from odradek.sql.runtime.ddl.command import Command, command_id, id_part
 from odradek.sql.runtime.ddl.declarations import check_column_names, declared_source
 from odradek.sql.runtime.ddl.dropping import drop, listed_ids
+from odradek.sql.runtime.ddl.feedback_loops import feedback_notices
 from odradek.sql.runtime.ddl.index_commands import create_index, drop_index
 from odradek.sql.runtime.ddl.key_layout import key_notices
 from odradek.sql.runtime.ddl.plain_views import create_plain_view
@@ -80,6 +81,8 @@ def plan_command(
         command = replace(command, catalog=command.catalog.with_query(query), start=query)
     if not known.is_replay:
         check_used_columns(command.catalog)
+        if command.start is not None:
+            command = replace(command, notices=command.notices + feedback_notices(command.start, command.catalog))
         if command.start is not None and command.start.kind == "REPLACEMENT":
             check_readers_follow(command.start, catalog, env)
         if isinstance(statement, DropSource):
