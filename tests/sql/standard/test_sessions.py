@@ -250,3 +250,61 @@ def test_explain_accepts_postgresql_options_and_names_those_without_details(sess
     assert [notice for notice in notices if "details" in notice] == ["Plans have no further details for BUFFERS."]
     with pytest.raises(psycopg.Error, match="only FORMAT TEXT"):
         session.execute(f"EXPLAIN (FORMAT JSON) {query}")
+
+
+def notices_of(session, query):
+    notices = []
+    session.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    session.execute(query)
+    return notices
+
+
+def test_pg_typeof_names_the_type_of_a_cast(session, oracle):
+    casts = "1::smallint 1::int 1+1 id::int2 id::int 'a'::varchar 'a'::text id::varchar(3) id::varchar id::text '{a}'::varchar(2)[]"
+    query = f"SELECT {', '.join(f'pg_typeof({cast})::text' for cast in casts.split())}, pg_typeof(id)::text FROM sales"
+
+    assert answer(session, query) == answer(oracle, query)
+    assert notices_of(session, query) == []
+
+
+@pytest.mark.parametrize("argument", ["1::nosuch", "nosuch(1)", "'x'::int", "1 / 0", "true + 1"])
+def test_pg_typeof_reports_the_error_of_its_argument(session, oracle, argument):
+    errors = []
+    for connection in (session, oracle):
+        with pytest.raises(psycopg.Error) as raised:
+            connection.execute(f"SELECT pg_typeof({argument})")
+        errors.append(raised.value.sqlstate)
+
+    assert errors[0] == errors[1]
+
+
+@pytest.mark.parametrize("argument", ["NULL", "(SELECT NULL)", "coalesce(NULL, NULL)", "CASE WHEN id = 1 THEN NULL END", "NULL::int"])
+def test_pg_typeof_names_the_type_of_a_null(session, oracle, argument):
+    query = f"SELECT pg_typeof({argument})::text FROM sales"
+
+    assert answer(session, query) == answer(oracle, query)
+
+
+@pytest.mark.parametrize("argument", ["small", "label", "-(1::smallint)", "'{1}'::smallint[]", "(SELECT 1::smallint)"])
+def test_pg_typeof_warns_if_the_type_may_be_narrower(session, argument):
+    (notice,) = notices_of(session, f"SELECT pg_typeof({argument}) FROM (SELECT 1::smallint AS small, 'a'::varchar AS label) q")
+
+    assert "smallint" in notice
+
+
+@pytest.mark.parametrize("call", ["unnest(ARRAY[1], ARRAY[2])", "jsonb_each('{}')", "jsonb_to_recordset('[]')"])
+def test_with_ordinality_is_rejected_for_several_columns(session, call):
+    with pytest.raises(psycopg.errors.FeatureNotSupported, match="WITH ORDINALITY is supported only for a function with one column"):
+        session.execute(f"SELECT * FROM {call} WITH ORDINALITY")
+
+
+def test_persistent_query_of_a_view_fails_without_naming_another_dialect(session):
+    with pytest.raises(psycopg.Error, match="A persistent query cannot read the materialized view") as raised:
+        session.execute("CREATE TABLE copied AS SELECT * FROM v0 EMIT CHANGES")
+
+    assert "ksqlDB" not in str(raised.value)
+
+
+def test_with_ordinality_of_a_value_that_is_not_an_array_names_unnest(session):
+    with pytest.raises(psycopg.errors.UndefinedFunction, match=r"unnest\(integer\) does not exist"):
+        session.execute("SELECT * FROM unnest(5) WITH ORDINALITY")

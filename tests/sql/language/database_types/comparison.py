@@ -48,6 +48,7 @@ class Outcome(NamedTuple):
 
     verdict: str
     detail: str = ""
+    sqlstate: str | None = None
 
 
 def captured_column(name, locale):
@@ -109,7 +110,7 @@ class Database:
         engine.tables["T"] = self._table
         answer = engine.as_view() if as_view else engine.ad_hoc()
         if answer.sqlstate is not None:
-            return Outcome("equal" if expected is None else "rejected", answer.message)
+            return Outcome("equal" if expected is None else "rejected", answer.message, answer.sqlstate)
         if expected is None:
             return Outcome("different", "PostgreSQL rejects a constant")
         found, expected = ([tuple(map(_as_double, row)) for row in rows] for rows in (answer.rows, expected))

@@ -166,6 +166,20 @@ def test_use_that_the_table_lacks_is_an_error(by_locale, query, message):
     assert message in outcome.detail
 
 
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT txt ~ ANY (ARRAY['a']) FROM t",
+        'SELECT id FROM t ORDER BY txt COLLATE "fi-x-icu"',
+        "SELECT pg_typeof(md) FROM t",
+        "SELECT random()::text::citext IN (cit, txt) FROM t",
+    ],
+)
+def test_valid_query_that_cannot_be_reproduced_is_reported_as_unsupported(by_locale, query):
+    outcome = by_locale["C"].compare(query)
+    assert (outcome.verdict, outcome.sqlstate) == ("rejected", "0A000"), outcome
+
+
 def test_real_of_a_released_view_equals_the_same_real_elsewhere():
     """Release 0.4 stored the real 50331648 as 50331650."""
     column = Column("AMOUNT", DOUBLE, source_type="float4")

@@ -131,7 +131,8 @@ class _QueryPlanner:
         name = self._declared_name(relation)
         source, prefix = self._catalog.source(name, relation.position), f"{alias}_" if is_joined else ""
         if source.is_view_or_captured:
-            raise SqlError(f"ksqlDB's streaming queries cannot read the {source.noun} {source.name}.", relation.position)
+            reader = "A persistent query" if self._is_persistent else "This form of push query"
+            raise SqlError(f"{reader} cannot read the {source.noun} {source.name}.", relation.position)
         if self._is_persistent and source.kind == "TABLE" and source.window is not None:
             raise SqlError("KSQL does not support persistent queries on windowed tables.", relation.position)
         return Input(

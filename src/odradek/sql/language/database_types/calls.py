@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple, TypeAlias
 
 from odradek.changes.source_types import SourceType, parse_source_type
-from odradek.sql.errors import NotSupported, SqlError
+from odradek.sql.errors import NotSupported
 from odradek.sql.language.database_types import casts, comparisons
 from odradek.sql.language.database_types.collations import COLLATED_TEXTS, final_type, fitted, text_type, with_collation, with_one_collation
 from odradek.sql.language.database_types.columns import UNROUNDED_REAL
@@ -24,7 +24,19 @@ from odradek.sql.language.database_types.operators import (
     name_of,
 )
 from odradek.sql.language.functions.standard.text_forms import type_name
-from odradek.sql.language.syntax.expressions import TRUNCATE_EACH, ArrayConstructor, Cast, Expression, FunctionCall, Literal
+from odradek.sql.language.syntax.expressions import (
+    TRUNCATE_EACH,
+    ArrayConstructor,
+    Case,
+    Cast,
+    Expression,
+    FunctionCall,
+    IsNull,
+    Literal,
+    When,
+    children,
+    walk,
+)
 from odradek.sql.language.syntax.queries import AnalyticCall
 from odradek.sql.language.types.sql_types import DOUBLE, INTEGER, STRING, ArrayType
 
@@ -223,12 +235,47 @@ def source_cast(node: FunctionCall, value: Value, default: str) -> Value:
     return Value(text_node, kind._replace(length=target.length, is_array=target.is_array), explicit_collation=value.explicit_collation)
 
 
-def type_of_call(node: FunctionCall, value: Value) -> Value:
-    """Lower `pg_typeof`."""
+def type_of_call(node: FunctionCall, value: Value, warn_of_wider_type: Callable[[], None]) -> Value:
+    """Lower `pg_typeof`. The engine has no `smallint` or `varchar`, so only a cast identifies those."""
+    if value.sql_type is None and not value.is_unknown:
+        # The argument is invalid or always NULL. It stays in the expression, so that the checker reports its error.
+        text_name = Literal("text", STRING, position=node.position)
+        checked = Case(None, (When(IsNull(value.node), text_name),), text_name, position=node.position)
+        return Value(checked, is_varchar=False)
     name = UNKNOWN if value.is_unknown else type_name(value.sql_type).removesuffix("[]")
     if value.type is not None and value.type.name not in COLLATED_TEXTS:
         if value.type.name in _UNNAMED or value.type.name.startswith(("record ", "mysql ")):
-            raise SqlError("pg_typeof does not know the name of this type in the source database.", node.position)
+            raise NotSupported("pg_typeof does not know the name of this type in the source database.", node.position)
         name = shown_name(SourceType(value.type.name))
+    if name in ("integer", "text"):
+        (argument,) = node.arguments
+        if (cast_name := _cast_type_name(argument, name)) is not None:
+            name = cast_name
+        elif any(map(_may_be_narrower, walk(argument))):
+            warn_of_wider_type()
     text = _CATALOG_NAMES.get(name, name) + "[]" * value.is_array
     return Value(cast_node(Literal(text, STRING, position=node.position), STRING), is_constant=True, is_varchar=False)
+
+
+def _cast_type_name(node: Expression, engine_name: str) -> str | None:
+    """The type that `node` casts to, or its element type. None if it is not a cast, or if the parser has not kept that type."""
+    match node:
+        case FunctionCall("INT2"):
+            return "smallint"
+        case Cast(is_varchar=True):
+            return "character varying"
+        case FunctionCall(name, (Cast(is_varchar=True, size=int(size)), Literal(length))) if name in ("LEFT", TRUNCATE_EACH):
+            return "character varying" if size == length else None
+        case Cast() if node.type != ArrayType(INTEGER):
+            return engine_name
+    return None
+
+
+def _may_be_narrower(node: Expression) -> bool:
+    """Whether this part of an expression can be a `smallint` or a `varchar` in PostgreSQL."""
+    if isinstance(node, Cast):
+        return node.is_varchar or node.type == ArrayType(INTEGER)
+    if isinstance(node, FunctionCall):
+        return node.name == "INT2"
+    # Any other leaf is an input, such as a column or a subquery.
+    return not isinstance(node, Literal) and not list(children(node))

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import Final, TypeAlias, final
 
 from odradek.changes.source_types import SourceType, description_id, order_name, parse_source_type, split_database_collation
-from odradek.sql.errors import SqlError
+from odradek.sql.errors import NotSupported
 from odradek.sql.language.database_types.collations import COLLATED_TEXTS, in_code_point_order, merged_collation
 from odradek.sql.language.database_types.labels import LabelRules
 from odradek.sql.language.database_types.operands import FLOAT4, Value, call, cast_node
@@ -54,7 +54,7 @@ class SourceDatabases:
         written = str(name.value) if isinstance(name, Literal) else ""
         if _plain_name(written) not in self._named:
             hint = 'Use "C", "default", or the locale of a column in the tables of this query.'
-            raise SqlError(f"The order of the collation {written} is unknown.", name.position, hint)
+            raise NotSupported(f"The order of the collation {written} is unknown.", name.position, hint)
         return self._named[_plain_name(written)]
 
     def add_table(self, columns: Sequence[Column], *, is_mysql: bool | None) -> list[SourceType | None]:

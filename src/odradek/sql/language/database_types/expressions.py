@@ -8,7 +8,7 @@ from itertools import islice
 from typing import Final, final
 
 from odradek.changes.source_types import GEOMETRIES, description_id
-from odradek.sql.errors import SqlError, UnknownType
+from odradek.sql.errors import NotSupported, UnknownType
 from odradek.sql.language.database_types import calls, casts, comparisons
 from odradek.sql.language.database_types.calls import Call, Lowered
 from odradek.sql.language.database_types.collations import case_collation, explicit_collation, fitted, holds_text, text_type, with_collate
@@ -189,7 +189,7 @@ class SourceTyper:
             return with_collate(value, self._named_collation(node.arguments[1]))
         if node.name == SOURCE_CAST:
             return calls.source_cast(node, value, self._default)
-        return calls.type_of_call(node, value) if node.name == "PG_TYPEOF" else Value(value.node)
+        return calls.type_of_call(node, value, self._labels.note_wider_type) if node.name == "PG_TYPEOF" else Value(value.node)
 
     def _quantified(self, node: FunctionCall, sign: str, operand: Value, array: Value) -> Expression:
         if array.is_unknown:
@@ -421,4 +421,4 @@ def _check_repeatable(operand: Value) -> None:
     nodes = list(islice(walk(operand.node), _REPEATED_NODES_MAX))
     if len(nodes) == _REPEATED_NODES_MAX or any(isinstance(node, FunctionCall) and node.name == "RANDOM" for node in nodes):
         message = "This operand cannot be compared with values of different source types."
-        raise SqlError(message, operand.node.position, "Compute it in a subquery.")
+        raise NotSupported(message, operand.node.position, "Compute it in a subquery.")

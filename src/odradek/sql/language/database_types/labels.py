@@ -36,6 +36,10 @@ _DIVISION_WARNING: Final = (
     "MySQL's / keeps the fraction of two integers, but in this query 7 / 2 is 3. "
     "Multiply the first operand by 1.0 to keep the fraction, or accept it with div(a, b) in the standard dialect."
 )
+_WIDER_TYPE_WARNING: Final = (
+    "pg_typeof may differ from PostgreSQL here, because it cannot distinguish smallint from integer, or varchar from text, "
+    "in a column or a computed value."
+)
 _STORAGE_WARNING: Final = (
     "The column {} has text that comes only from constants. MySQL would ignore its case and accents, but queries compare the stored "
     'column by code point. Apply lower() in those queries to ignore case, or add COLLATE "C" to the column to accept it.'
@@ -173,12 +177,16 @@ class LabelRules:
         if _DIVISION_WARNING not in self.warnings:
             self.warnings.append(_DIVISION_WARNING)
 
+    def note_wider_type(self) -> None:
+        if _WIDER_TYPE_WARNING not in self.warnings:
+            self.warnings.append(_WIDER_TYPE_WARNING)
+
     def _decide(self, verdicts: Iterable[_Verdict | None], *, is_supported: bool) -> bool:
         self.comparison_count += 1
         differences = [verdict for verdict in verdicts if verdict is not None]
         can_apply = is_supported and not self.has_postgres
         unsolved = [verdict.pair for verdict in differences if not (can_apply and verdict.is_certain)]
-        has_label_warning = any(warning not in (_CAST_WARNING, _DIVISION_WARNING) for warning in self.warnings)
+        has_label_warning = any(warning not in (_CAST_WARNING, _DIVISION_WARNING, _WIDER_TYPE_WARNING) for warning in self.warnings)
         if unsolved and not has_label_warning:
             first, second = (text[:_SHOWN_CHARACTERS_MAX] for text in unsolved[0])
             self.warnings.append(

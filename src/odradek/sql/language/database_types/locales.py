@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from odradek.sql.errors import SqlError
+from odradek.sql.errors import NotSupported
 from odradek.sql.language.database_types.operands import Value, as_array, call
 from odradek.sql.language.functions.source.letter_case import case_rules
 from odradek.sql.language.syntax.expressions import Arithmetic, Expression, FunctionCall, Literal
@@ -35,7 +35,7 @@ def in_collation(node: Expression, collation: str) -> Expression:
             return replace(node, arguments=(replace(sign, value=operator[:-1]), *lowered))
         case FunctionCall("ANY" | "ALL", (Literal(operator), _, _)) if operator in _PATTERN_OPERATORS:
             message = f"{operator} cannot be used with {node.name} in the source's collation {collation}."
-            raise SqlError(message, node.position, "Write a condition for each pattern.")
+            raise NotSupported(message, node.position, "Write a condition for each pattern.")
         case Arithmetic(operator, text, pattern) if operator in _PATTERN_OPERATORS:
             flags = Literal("i" if operator.endswith("*") else "", STRING)
             return replace(node, left=call("MATCHED_TEXT", text, pattern, flags, locale))

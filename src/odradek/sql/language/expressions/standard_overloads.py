@@ -51,9 +51,9 @@ def resolve(function: Function, operands: Sequence[Typed], dialect: Dialect, rev
     if len(candidates) != 1:
         kind, types = "Function" if function.name.isidentifier() else "Operator", ", ".join(map(type_name, given))
         problem, sqlstate = ("is not unique", AMBIGUOUS_FUNCTION) if candidates else ("does not exist", UNDEFINED_FUNCTION)
-        raise NoOverload(
-            f"{kind} {function.name.lower()}({types}) {problem}.", hint="You might need to add explicit type casts.", sqlstate=sqlstate
-        )
+        # The parser passes the argument of `unnest(...) WITH ORDINALITY` to an internal function.
+        name = "unnest" if function.name.upper() == "WITH_ORDINALITY" else function.name.lower()
+        raise NoOverload(f"{kind} {name}({types}) {problem}.", hint="You might need to add explicit type casts.", sqlstate=sqlstate)
     signature, parameters, targets, result = candidates[0]
     arguments = [
         as_numeric(one, dialect) if to == NUMERIC else convert(one, to, dialect, revision)

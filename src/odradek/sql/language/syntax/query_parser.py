@@ -351,11 +351,16 @@ class QueryParser:
         assert isinstance(parser, StandardParser)
         position, name, parser.is_in_from = cursor.position, cursor.peek().text.strip('"').upper(), True
         call, parser.is_in_from = parser.value(), False
-        is_numbered = name in ("UNNEST", *SET_FUNCTIONS) and name not in PAIR_FUNCTIONS and cursor.accept("WITH", "ORDINALITY")
+        has_several_arrays = isinstance(call, FunctionCall) and name == "UNNEST" and len(call.arguments) > 1
+        if cursor.at("WITH", "ORDINALITY") and (has_several_arrays or name in (*PAIR_FUNCTIONS, *RECORD_FUNCTIONS)):
+            hint = "Number the longest array, and index the others: SELECT x, b[n], n FROM unnest(a) WITH ORDINALITY AS u (x, n)."
+            message = "WITH ORDINALITY is supported only for a function with one column."
+            raise NotSupported(message, cursor.position, hint if has_several_arrays else "Use row_number() instead.")
+        is_numbered = name in ("UNNEST", *SET_FUNCTIONS) and cursor.accept("WITH", "ORDINALITY")
         alias = name if name in RECORD_FUNCTIONS and cursor.at("AS", "(") and cursor.accept("AS") else self._alias() or name
         if isinstance(call, FunctionCall) and call.name in RECORD_FUNCTIONS:
             return ast.Subquery(records_of(call, cursor.enclosed(self._record_column)), alias, is_lateral=True, position=position)
-        if isinstance(call, FunctionCall) and name == "UNNEST" and len(call.arguments) > 1 and not is_numbered:
+        if isinstance(call, FunctionCall) and has_several_arrays:
             items = tuple(ast.SelectExpression(dataclasses.replace(call, arguments=(array,)), name) for array in call.arguments)
             return self._aliased(ast.Select(items, None, position=position), alias, position, is_lateral=True)
         # These functions declare a name for their result.
