@@ -124,15 +124,17 @@ class SourceOutlet:
 
     def follow_migrations(self) -> None:
         """Let the converters that use a registry waive its default compatibility level."""
-        for converter in self.converters:
-            if follow := getattr(converter, "follow_migrations", None):
-                follow()
+        self._call_converters("follow_migrations")
 
     def follow_catalog(self) -> None:
         """Make the converters that use a registry write the types that the source's catalog publishes."""
+        self._call_converters("follow_catalog")
+
+    def _call_converters(self, method_name: str) -> None:
+        """Call an optional method of the key and value converters."""
         for converter in self.converters:
-            if follow := getattr(converter, "follow_catalog", None):
-                follow()
+            if method := getattr(converter, method_name, None):
+                method()
 
     @property
     def converters(self) -> tuple[Converter, Converter]:
