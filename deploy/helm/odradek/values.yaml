@@ -58,7 +58,7 @@ rack:
   topologyKey: topology.kubernetes.io/zone
 
 storage:
-  # An upgrade alone cannot change this; see docs/deployment.md.
+  # An upgrade alone cannot change this; see docs/reference/deployment.md.
   size: 20Gi
   # Empty selects the default storage class.
   className: ""

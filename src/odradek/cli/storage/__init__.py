@@ -12,7 +12,7 @@ COMMAND: Final = Entry(
             "odradek.cli.storage.format",
             examples=(
                 'odradek storage format --standalone -t "$(odradek storage random-uuid)" -c server.properties',
-                "odradek storage format --standalone --ignore-formatted -t 5L6g3nShT-eMCtK--X86sw -c server.properties",
+                "odradek storage format --no-initial-controllers --ignore-formatted -t 5L6g3nShT-eMCtK--X86sw -c server.properties",
             ),
         ),
         "info": Entry(

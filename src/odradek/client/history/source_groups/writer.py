@@ -23,7 +23,7 @@ from odradek.client.history.source_groups import offsets
 log = logging.getLogger("odradek.client")
 
 T = TypeVar("T")
-# Readers look for warnings twice a minute, so that of a shorter repair would mostly be shown after it.
+# Readers look for warnings only at intervals, so that of a shorter repair would often be shown after it.
 LONG_REPAIR_S: Final = 10.0
 REFRESH_S: Final = 3_600.0
 RETRY_S: Final = 30.0
