@@ -22,8 +22,8 @@ SCHEMA = f"""
 
 
 class Shop:
-    def __init__(self, database, sql):
-        self.database, self.sql = database, sql
+    def __init__(self, database, sql, url):
+        self.database, self.sql, self.url = database, sql, url
         self.warnings = {table: wait_until(lambda table=table: self._declare(table))[0] for table in ("refunds", "people")}
         wait_until(lambda: self.rows("SELECT count(*) FROM people") == [(2,)])
 
@@ -61,7 +61,7 @@ def shop():
         topic = "plain.public.people"
         wait_until(lambda: services.admin.describe_topics([topic]).topics and len(services.read(topic, {})) == 2)
         with server.connect("shop") as database, odradek.sql.connect(services.url("sql"), dialect="standard") as sql:
-            yield Shop(database, sql)
+            yield Shop(database, sql, services.url("sql"))
 
 
 def test_empty_table_has_the_columns_of_its_source_in_their_order(shop):
@@ -142,3 +142,10 @@ def test_table_without_a_description_has_the_types_that_its_events_name(shop):
     assert created.warnings[-1].endswith("compare as plain text, by code point. This may affect: email.")
     assert shop.rows("SELECT id FROM plain ORDER BY rating") == [(2,), (1,)]
     assert shop.rows(f"SELECT id FROM plain WHERE token = '{ID.upper()}'") == [(1,)]
+
+
+def test_ksqldb_dialect_also_warns_of_text_without_a_description(shop):
+    topic = "KAFKA_TOPIC = 'plain.public.people', FORMAT = 'JSON', ENVELOPE = 'DEBEZIUM'"
+    with odradek.sql.connect(shop.url) as sql:
+        created = sql.execute(f"CREATE TABLE plain_ksqldb (id INT PRIMARY KEY, email STRING) WITH ({topic});")
+    assert created.warnings[-1].endswith("compare as plain text, by code point. This may affect: email.")

@@ -125,7 +125,7 @@ def _marked(column: Column, source_type: str | None, *, is_inferred: bool) -> Co
 def change_notices(source: Source, table: SourceTable | None, *, is_standard: bool) -> tuple[str, ...]:
     notices = [_TRUNCATE_NOTICE] if table is None else []
     types = None if table is None or table.types is None else _folded(table.types)
-    if types is None and is_standard:
+    if types is None:
         notices += _unknown_type_notices(source)
     for sql_type in _DIFFERENCES if is_standard else (INTERVAL,):
         prefix, difference = _DIFFERENCES[sql_type]
