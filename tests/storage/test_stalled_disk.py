@@ -2,11 +2,12 @@
 
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from unittest.mock import Mock
 
 import pytest
 
 from odradek.records.header import parse_header
-from odradek.storage.errors import DiskStalled, NoRoom
+from odradek.storage.errors import DiskStalled, NoRoom, StorageFailure
 from odradek.storage.files.disk_health import DiskHealth
 from odradek.storage.files.guarded_filesystem import GuardedFileSystem
 from odradek.storage.files.memory_filesystem import MemoryFileSystem
@@ -85,3 +86,20 @@ def test_write_that_lands_after_its_rollback_is_truncated_before_the_next_one():
     shelf.append("second")
 
     assert values_in(file.pread(1 << 20, 0)) == [(0, b"first"), (1, b"second")]
+
+
+def test_interrupted_write_ends_as_a_failure():
+    log, interrupted = Shelf(small_segments(1 << 20, 1)).log, batch("interrupted")
+    file = Mock(wraps=log.tail.file_handle.file())
+    file.append_gathered.side_effect = KeyboardInterrupt
+    log.tail.file_handle.adopt(file)
+    log.stage(interrupted, 0, parse_header(interrupted, 0), 1, START_MS)
+    write = log.tail.begin_write()
+
+    with pytest.raises(KeyboardInterrupt):
+        write.run()
+
+    assert write.is_over
+    with pytest.raises(StorageFailure):
+        log.tail.end_write()
+    assert log.log_end_offset == 0

@@ -149,7 +149,7 @@ class BegunWrite:
         return True
 
     def run(self) -> None:
-        """Perform the write, unless another thread has taken it. Never raises."""
+        """Perform the write, unless another thread has taken it. Raises only an interruption, such as KeyboardInterrupt."""
         if not self._taking.acquire(blocking=False):
             return
         file = self._file
@@ -159,13 +159,16 @@ class BegunWrite:
         except OSError as error:
             # The traceback's frames would keep the file open, and with it the disk space of a removed segment.
             self.error = error.with_traceback(None)
-        except Exception as error:
+        except BaseException as error:
             # After any other error, the file's contents are unknown.
             self.error = OSError(f"a write failed with {error!r}")
-        # Release the file in this thread: closing the file of a log that was deleted meanwhile is slow.
-        file = self._file = None
-        self._parts = []
-        self._writing.release()
+            if not isinstance(error, Exception):
+                raise
+        finally:
+            # Release the file in this thread: closing the file of a log that was deleted meanwhile is slow.
+            file = self._file = None
+            self._parts = []
+            self._writing.release()
 
     def wait(self) -> bool:
         """Wait for the write. Without a time limit, it is performed here if no thread has started it.
