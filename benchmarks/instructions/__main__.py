@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import shutil
 import sys
 from collections import Counter
 
@@ -31,6 +32,8 @@ def _options() -> argparse.Namespace:
     options = parser.parse_args()
     if unknown := set(options.rows) - set(LOADS):
         parser.error(f"unknown rows: {', '.join(sorted(unknown))}")
+    if shutil.which(options.python) is None:
+        parser.error(f"--python {options.python} is not a program")
     if options.record and (options.rows or options.bytecodes or options.python != sys.executable):
         parser.error("--record needs the instructions of all rows, from this checkout")
     return options
@@ -53,7 +56,11 @@ def _print_places(row: str, places: Counter[Place], count: int) -> None:
             lines[f"{place.line}  {place.kind}"] += cost
     _print_ranking("instructions by kind", kinds, row, None)
     _print_ranking("instructions by function", functions, row, count)
-    _print_ranking("instructions by line", lines, row, count)
+    print("All interpreted code counts as _PyEval_EvalFrameDefault. --bytecodes lists its functions.")
+    if lines:
+        _print_ranking("instructions by line", lines, row, count)
+    else:
+        print("This build has no line tables. To see lines, run: make pure && ODRADEK_LINE_TABLES=1 make compile")
 
 
 def main() -> int:
