@@ -13,7 +13,7 @@ HEADLINES: Final = (
     ("Start until the first acknowledged record, s", "start", "first acknowledged record"),
     ("Memory of an idle node, MiB", "idle", "memory"),
     ("End-to-end p99 at 10 MB/s with TLS, ms", "wide", "end-to-end p99"),
-    ("Capacity of one node with TLS, thousand records/s", "capacity", "records"),
+    ("Capacity of one node with TLS and zstd, thousand records/s", "capacity", "records"),
 )
 # A smaller difference than this factor is a tie.
 WIN_FACTOR_MIN: Final = 1.1

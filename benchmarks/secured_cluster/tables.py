@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import statistics
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from benchmarks.brokers.candidates import KAFKA_NAME
@@ -136,9 +136,10 @@ def _figures(load: Load, measurement: Measurement) -> list[Figure]:
     if cost is None:
         return [Figure()] * 3
     is_overloaded = capacity is not None and (capacity.step is None or capacity.step.rate < load.rate)
-    doubts = cost.doubts | {Doubt.OVERLOADED} if is_overloaded else cost.doubts
-    figures = [Figure(figure_text(time_us), time_us, doubts) for time_us in (cost.cpu_us, cost.busiest_thread_us)]
-    return [*figures, Figure() if capacity is None else _rate_figure(capacity)]
+    overload = {Doubt.OVERLOADED} if is_overloaded else set()
+    times = [Figure(figure_text(time_us), time_us, cost.doubts | overload) for time_us in (cost.cpu_us, cost.busiest_thread_us)]
+    rate = Figure() if capacity is None else _rate_figure(capacity)
+    return [*times, replace(rate, doubts=rate.doubts | overload)]
 
 
 def _rate_figure(capacity: Capacity) -> Figure:

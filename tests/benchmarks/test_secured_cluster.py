@@ -216,10 +216,13 @@ def test_cost_is_marked_when_the_cleaner_was_behind(results, tmp_path):
     assert line_with("(`compaction`)", tables.performance_section(read_results(tmp_path / "results.json")))[1] == "15.0¶ / 30.0"
 
 
-def test_cost_is_marked_when_the_fixed_rate_exceeds_the_highest_one(results):
+def test_cost_and_rate_are_marked_when_the_fixed_rate_exceeds_the_highest_one(results):
     results.measurements["Apache Kafka"]["commits"] = searched(cluster_that_sustains(100))
 
-    assert line_with("(`commits`)", tables.performance_section(results))[1] == "2,000 / 4,000‖"
+    cells = line_with("(`commits`)", tables.performance_section(results))
+
+    assert cells[1] == "2,000 / 4,000‖"
+    assert cells[-2].endswith("‖")
 
 
 def test_rate_has_no_ratio_when_the_generator_was_the_limit(results):
