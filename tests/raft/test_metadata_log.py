@@ -144,3 +144,17 @@ def test_indexes_that_no_commit_waited_for_are_right_after_a_power_cut(seed: int
     assert [again.read_bytes(offset, 1) for offset in range(20)] == [a_record(offset, 1) for offset in range(20)]
     again.close()
     assert {name: filesystem.read_bytes(f"{DIRECTORY}/{name}") for name in indexes} == indexes
+
+
+def test_repeated_part_of_a_snapshot_replaces_what_its_failed_write_has_left() -> None:
+    snapshot = SnapshotId(120, 4)
+    whole = b"".join(encode_snapshot([], epoch=4, last_contained_log_timestamp_ms=0, now_ms=0))
+    log = opened(a_disk().mount())
+    log.write_snapshot_part(snapshot, 0, whole[:20])
+    log.write_snapshot_part(snapshot, 20, whole[20:30])
+
+    log.write_snapshot_part(snapshot, 20, whole[20:])
+
+    log.verify_snapshot(snapshot)
+    log.install_snapshot(snapshot)
+    assert log.read_snapshot_part(snapshot, 0, len(whole)) == (len(whole), whole)

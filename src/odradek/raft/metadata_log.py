@@ -214,11 +214,14 @@ class MetadataLog:
         return size, file.pread(min(bytes_max, max(size - position, 0)), position)
 
     def write_snapshot_part(self, snapshot_id: SnapshotId, position: int, data: bytes) -> None:
-        """Append a chunk of the leader's snapshot. Position 0 restarts the file."""
+        """Append a chunk of the leader's snapshot. Position 0 restarts the file. A call that has failed can be repeated."""
         path = f"{self._directory}/{partial_name(snapshot_id)}"
         if position == 0:
             self._filesystem.unlink(path)
-        self._filesystem.open(path, create=position == 0).append(data)
+        file = self._filesystem.open(path, create=position == 0)
+        if file.size() > position:
+            file.truncate(position)
+        file.append(data)
 
     def verify_snapshot(self, snapshot_id: SnapshotId) -> Snapshot:
         """Decode a fetched snapshot and make its bytes durable. May run in another thread; call `install_snapshot` next.

@@ -77,7 +77,7 @@ from odradek.raft.restores import Restore
 from odradek.raft.snapshot_files import Snapshot, SnapshotId
 from odradek.raft.voters import Voter, VoterEndpoint, VoterSet
 from odradek.raft.wire.common import PART_BYTES_MAX, RESPONSE_BYTES_MAX, Dialect
-from odradek.storage.errors import NoRoom
+from odradek.storage.errors import NoRoom, is_shortage
 
 log = logging.getLogger("odradek.broker.raft_driver")
 
@@ -423,7 +423,7 @@ class RaftDriver:
             case RespondWithSnapshot(ticket, _, response):
                 self._respond(ticket, self._snapshot_part(response))
             case WriteSnapshotPart(snapshot, position, data):
-                self._log.write_snapshot_part(SnapshotId(*snapshot), position, data)
+                self._write_snapshot_part(SnapshotId(*snapshot), position, data)
             case InstallSnapshot(snapshot):
                 self._install(SnapshotId(*snapshot))
             case LeadershipChanged(leader_id, epoch):
@@ -503,15 +503,29 @@ class RaftDriver:
         try:
             self._log.append_fetched(data)
         except NoRoom as error:
-            if self._shortage_lines.due("append", self._loop.time()) is not None:
-                log.error(
-                    "metadata log has no disk space for the leader's records",
-                    extra={
-                        "reason": str(error),
-                        "help": "free disk space; until then, this controller does not count toward the quorum's majority",
-                    },
-                )
+            self._log_shortage(error)
             self._decide(AppendRefused(self._log.end_offset))
+
+    def _write_snapshot_part(self, snapshot_id: SnapshotId, position: int, data: bytes) -> None:
+        """A follower with a full disk falls behind until it needs a snapshot, so the write is retried until there is space."""
+        write = partial(self._log.write_snapshot_part, snapshot_id, position, data)
+        try:
+            write()
+        except OSError as error:
+            if not is_shortage(error):
+                raise
+            self._log_shortage(error)
+            self._disk.do(write, _nothing, is_patient=True)
+
+    def _log_shortage(self, error: Exception) -> None:
+        if self._shortage_lines.due("append", self._loop.time()) is not None:
+            log.error(
+                "metadata log has no disk space for the leader's records",
+                extra={
+                    "reason": str(error),
+                    "help": "free disk space; until then, this controller does not count toward the quorum's majority",
+                },
+            )
 
     def _on_flushed(self, end_offset: int) -> None:
         self._take(LogFlushed(min(end_offset, self._node.log_end_offset)))
