@@ -137,6 +137,18 @@ def test_member_whose_session_ends_is_out_and_the_others_share_what_it_had() -> 
     assert scenario.heartbeat(two, 1) is ErrorCode.UNKNOWN_MEMBER_ID
 
 
+def test_sync_in_a_stable_group_renews_the_session() -> None:
+    scenario = GroupScenario()
+    (member_id,) = scenario.stable_group(session_timeout_ms=10_000)
+    scenario.advance(9_000)
+    scenario.sync(member_id, 1)
+
+    scenario.advance(9_999)
+    assert list(scenario.group.members) == [member_id]
+    scenario.advance(1)
+    assert not scenario.group.members
+
+
 def test_leader_that_dies_with_one_who_waits_for_its_assignment_holds_up_the_others_for_two_sessions() -> None:
     """Whoever is kept waiting counts as alive, and has a whole session once it has to rejoin, as in Kafka (`propagateAssignment`)."""
     scenario = GroupScenario()

@@ -33,6 +33,8 @@ class ClassicRequests:
         member = group.members[request.member_id]
         self._rebalance.note_sync(group, request.member_id)
         if group.state is ClassicState.STABLE:
+            # The member relies on its assignment for a whole session from now.
+            self._rebalance.keep_alive(group, member, now)
             response = SyncGroupResponse(protocol_type=group.protocol_type, protocol_name=group.protocol_name, assignment=member.assignment)
             return Outcome.respond(ticket, response)
         outcome = Outcome()
