@@ -268,6 +268,20 @@ def test_transaction_that_takes_too_long_is_aborted_and_its_producer_fenced(vers
     assert scenario.add(producer, HERE) is ErrorCode.PRODUCER_FENCED
 
 
+@pytest.mark.parametrize("is_reloaded", [False, True])
+def test_transaction_times_out_after_the_clock_was_set_back(is_reloaded: bool) -> None:
+    scenario = TransactionScenario()
+    scenario.add(scenario.begin(timeout_ms=20_000), HERE)
+    scenario.clock_step_ms = -3_600_000
+    if is_reloaded:
+        scenario.reload()
+
+    scenario.advance(20_000)
+    assert scenario.state == "Ongoing"
+    scenario.advance(20_000)
+    assert scenario.state == "PrepareAbort"
+
+
 def test_transaction_that_takes_too_long_in_its_last_epoch_is_aborted_when_there_is_another_producer_id() -> None:
     scenario = TransactionScenario()
     producer = scenario.begin_worn_out(timeout_ms=20_000)

@@ -47,6 +47,7 @@ class TransactionScenario:
         self.image = image_of(version)
         self.records: list[MessageRecord] = []
         self.elapsed_ms = 0
+        self.clock_step_ms = 0
         self.due: list[MarkersDue] = []
         self.needed: list[str] = []
         # The markers of each partition, in order.
@@ -63,7 +64,7 @@ class TransactionScenario:
 
     @property
     def now(self) -> Moment:
-        return Moment(START_MS + self.elapsed_ms, self.elapsed_ms)
+        return Moment(START_MS + self.elapsed_ms + self.clock_step_ms, self.elapsed_ms)
 
     @property
     def transaction(self) -> Transaction:

@@ -107,6 +107,8 @@ class TransactionShard:
         # The offset of each transactional id's latest record.
         self._offsets: dict[str, int] = {}
         self._deadlines: Deadlines[Action] = Deadlines()
+        # When a timeout check first found each ongoing transaction, on the monotonic clock. The key is its transactional id and start time.
+        self._first_checked_ms: dict[tuple[str, int], int] = {}
         # The cluster's transaction version.
         self._version = 0
         # Lower producer ids are from before the latest restore.
@@ -333,10 +335,20 @@ class TransactionShard:
             yield from action(now)
 
     def _must_abort(self, transaction: Transaction, now: Moment) -> bool:
-        return transaction.is_timed_out(now.wall_ms) or (transaction.state is ONGOING and self._predates_restore(transaction.producer_id))
+        if transaction.state is not ONGOING:
+            return False
+        # A start time from a clock that was ahead, or has been set back since, must not extend the timeout.
+        first_checked_ms = self._first_checked_ms.get((transaction.transactional_id, transaction.start_ms), now.monotonic_ms)
+        now_ms = max(now.wall_ms, transaction.start_ms + now.monotonic_ms - first_checked_ms)
+        return transaction.is_timed_out(now_ms) or self._predates_restore(transaction.producer_id)
+
+    def _note_ongoing(self, now: Moment) -> None:
+        keys = [(transaction.transactional_id, transaction.start_ms) for transaction in self if transaction.state is ONGOING]
+        self._first_checked_ms = {key: self._first_checked_ms.get(key, now.monotonic_ms) for key in keys}
 
     def _abort_timed_out(self, now: Moment) -> Iterator[Outcome]:
         self._deadlines.set("abort", now.monotonic_ms + self._settings().abort_interval_ms, self._abort_timed_out)
+        self._note_ongoing(now)
         for transaction in self:
             if not self._must_abort(transaction, now):
                 continue
