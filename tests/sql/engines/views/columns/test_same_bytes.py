@@ -17,6 +17,8 @@ from tests.sql.engines.views.comparison.histories import placed
 pytestmark = pytest.mark.skipif(json_fields._C is None, reason="the JSON decoder is not compiled")
 
 
+# It computes for 40 seconds, which takes many times longer beside the other workers.
+@pytest.mark.timeout(900)
 def test_generated_queries_give_the_same_bytes_in_every_part_of_the_column_path():
     counts, unseen = Counter(), [*EVIDENCE, "kills", "entries of the processing log"]
     for seed in range(1, 30):
