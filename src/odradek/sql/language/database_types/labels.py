@@ -170,16 +170,17 @@ class LabelRules:
 
     def note_cast(self) -> None:
         """For a cast of a MySQL column to `varchar(n)`, which is the only cast to text that MariaDB also accepts."""
-        if _CAST_WARNING not in self.warnings:
-            self.warnings.append(_CAST_WARNING)
+        self._warn_once(_CAST_WARNING)
 
     def note_integer_division(self) -> None:
-        if _DIVISION_WARNING not in self.warnings:
-            self.warnings.append(_DIVISION_WARNING)
+        self._warn_once(_DIVISION_WARNING)
 
     def note_wider_type(self) -> None:
-        if _WIDER_TYPE_WARNING not in self.warnings:
-            self.warnings.append(_WIDER_TYPE_WARNING)
+        self._warn_once(_WIDER_TYPE_WARNING)
+
+    def _warn_once(self, warning: str) -> None:
+        if warning not in self.warnings:
+            self.warnings.append(warning)
 
     def _decide(self, verdicts: Iterable[_Verdict | None], *, is_supported: bool) -> bool:
         self.comparison_count += 1
