@@ -2,11 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from odradek.base.former_paths import keep_former_paths
 from odradek.base.lazy_exports import lazy_exports
-from odradek.base.moved_modules import CONNECT_MOVES
-
-keep_former_paths(__name__, CONNECT_MOVES)
 
 if TYPE_CHECKING:
     from odradek.connect.data.errors import DataError

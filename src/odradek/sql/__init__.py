@@ -2,11 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from odradek.base.former_paths import keep_former_paths
 from odradek.base.lazy_exports import lazy_exports
-from odradek.base.moved_modules import SQL_MOVES
-
-keep_former_paths(__name__, SQL_MOVES)
 
 if TYPE_CHECKING:
     from odradek.sql.client.batches import Batch, Update
