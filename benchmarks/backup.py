@@ -37,7 +37,7 @@ from benchmarks.topics import create_topic
 from odradek.backup.histories import histories_in
 from odradek.backup.writer import INTERVAL_MS_DEFAULT
 from odradek.base.interpreted import hot_modules, is_compiled
-from odradek.broker.tiering.stores.object_bucket import ObjectBucket
+from odradek.buckets.object_bucket import ObjectBucket
 from tests.support.s3_server import BUCKET
 
 URL: Final = f"s3://{BUCKET}/backup"

@@ -32,7 +32,7 @@ from confluent_kafka.cimpl import NewTopic
 
 from benchmarks.brokers.processes import cpu_s
 from benchmarks.load.batch_reader import BatchReader
-from odradek.broker.tiering.stores.object_bucket import ObjectBucket
+from odradek.buckets.object_bucket import ObjectBucket
 from tests.support.odradek_node import OdradekNode
 from tests.support.s3_server import SERVERS, RunningServer, ServerFailure, installed_servers, s3_server
 

@@ -7,7 +7,7 @@ import sys
 import time
 
 from odradek.backup.histories import histories_in
-from odradek.broker.tiering.stores.opening import open_bucket
+from odradek.buckets.opening import open_bucket
 from odradek.cli.backup.bucket_options import backup_url
 from odradek.config.broker.remote_store import StoreAddress
 from odradek.storage.files.filesystem import RealFileSystem

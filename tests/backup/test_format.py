@@ -10,7 +10,7 @@ import zstandard
 from odradek.backup.errors import BackupError
 from odradek.backup.format import Base, Entry, decode_header, encode_header
 from odradek.backup.histories import histories_in
-from odradek.broker.tiering.stores.directory_bucket import DirectoryBucket
+from odradek.buckets.directory_bucket import DirectoryBucket
 from odradek.storage.files.filesystem import RealFileSystem
 from odradek.wire.checksum import crc32c
 from tests.backup.site import Site

@@ -75,7 +75,7 @@ AT_THE_START = {
     "odradek.broker.share.metrics",
     "odradek.broker.tables.metrics",
     "odradek.broker.tiering.assembly",
-    "odradek.broker.tiering.stores.object_bucket",
+    "odradek.buckets.object_bucket",
     "odradek.net.kerberos",
     "odradek.security.kerberos_names",
     "odradek.security.sasl.kerberos",

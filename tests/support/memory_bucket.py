@@ -8,7 +8,7 @@ import random
 from collections.abc import Iterator, Sequence
 from itertools import islice
 
-from odradek.broker.tiering.stores.bucket import StoredObject
+from odradek.buckets.bucket import StoredObject
 from odradek.storage.tiered.store import NotInStore, StoreRefused, StoreUnavailable
 
 # After a write an object may be missing for as many looks.

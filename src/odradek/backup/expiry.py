@@ -13,7 +13,7 @@ from odradek.backup.errors import DamagedObject
 from odradek.backup.format import Base
 from odradek.backup.names import BASE, ObjectName, parse_name
 from odradek.backup.reader import MISSING, HistoryReader
-from odradek.broker.tiering.stores.directory_bucket import UNFINISHED_SUFFIX
+from odradek.buckets.directory_bucket import UNFINISHED_SUFFIX
 
 BASES_PER_WINDOW: Final = 7
 DELETED_AT_ONCE: Final = 1_000

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final, final
 
 from odradek.backup.names import history_name
-from odradek.broker.tiering.stores.bucket import Bucket, StoredObject
+from odradek.buckets.bucket import Bucket, StoredObject
 from odradek.storage.tiered.store import StoreRefused
 
 OWNER_ONLY: Final = 0o700

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 from odradek.backup.errors import BackupError
 from odradek.backup.names import BASE, DATA, POINT, ObjectName, generation_of, parse_name, point_time_text
-from odradek.broker.tiering.stores.bucket import StoredObject
+from odradek.buckets.bucket import StoredObject
 
 
 @dataclass(slots=True)

@@ -13,7 +13,7 @@ from odradek.backup.histories import History
 from odradek.backup.names import ObjectName, parse_name
 from odradek.backup.positions import positions_at
 from odradek.base.identifiers import Uuid
-from odradek.broker.tiering.stores.bucket import Bucket
+from odradek.buckets.bucket import Bucket
 from odradek.metadata.image import MetadataImage
 from odradek.standby.snapshot import PartitionKey, TopicSnapshot, decode_metadata
 from odradek.storage.tiered.store import NotInStore, StoreUnavailable

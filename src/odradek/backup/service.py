@@ -19,7 +19,7 @@ from odradek.backup.source import CLUSTER_ERRORS, Source, cluster_status, reason
 from odradek.backup.writer import Settings, Writer
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
-from odradek.broker.tiering.stores.bucket import Bucket
+from odradek.buckets.bucket import Bucket
 from odradek.client.connection.requester import Requester
 from odradek.protocol import standby
 from odradek.protocol.standby import BACKUP_TAKEOVER_MS, StandbyStatus

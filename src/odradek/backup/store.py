@@ -12,7 +12,7 @@ from itertools import count
 from typing import Final, TypeVar, final
 
 from odradek.base.backoff import Backoff
-from odradek.broker.tiering.stores.bucket import Bucket
+from odradek.buckets.bucket import Bucket
 from odradek.storage.tiered.store import StoreError
 
 Result = TypeVar("Result")

@@ -23,7 +23,7 @@ from odradek.backup.histories import History, histories_in
 from odradek.backup.names import BASE, POINT, ObjectName, parse_name
 from odradek.backup.positions import partitions_of
 from odradek.backup.reader import MISSING, HistoryReader, Located, Opened, located_extents
-from odradek.broker.tiering.stores.bucket import Bucket
+from odradek.buckets.bucket import Bucket
 
 HEADERS_AHEAD: Final = 16
 OBJECTS_AHEAD: Final = 6

@@ -32,7 +32,7 @@ from odradek.backup.store import Store
 from odradek.base.backoff import Backoff
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
-from odradek.broker.tiering.stores.bucket import Bucket
+from odradek.buckets.bucket import Bucket
 from odradek.standby.snapshot import PartitionKey
 from odradek.storage.tiered.store import NotInStore
 

@@ -11,7 +11,7 @@ import random
 import sys
 from collections.abc import Callable
 
-from odradek.broker.tiering.stores.object_names import LOG, object_name
+from odradek.buckets.object_names import LOG, object_name
 from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.records.batch import decode_records, iterate_batches
 from odradek.storage.log.log import Log

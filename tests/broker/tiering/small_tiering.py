@@ -15,8 +15,8 @@ from odradek.broker.configs.dynamic import DynamicConfiguration
 from odradek.broker.tiering.metadata_topic import Identity, MetadataUnavailable
 from odradek.broker.tiering.metadata_topic_creation import MetadataTopicCreation
 from odradek.broker.tiering.parts import TieringParts
-from odradek.broker.tiering.stores.bucket_store import BucketStore
 from odradek.broker.tiering.tiered_storage import TieredStorage
+from odradek.buckets.bucket_store import BucketStore
 from odradek.config.broker.table import BROKER_SETTINGS
 from odradek.config.resource_type import ResourceType
 from odradek.config.settings import Settings

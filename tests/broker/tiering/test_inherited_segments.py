@@ -3,7 +3,7 @@
 import pytest
 
 from odradek.base.restored_history import EPOCH_JUMP_MIN
-from odradek.broker.tiering.stores.object_names import claim_name, owner_of
+from odradek.buckets.object_names import claim_name, owner_of
 from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.controller.new_history import new_history_records, raised_epoch_records
 from odradek.metadata.restore_generation import generation_record

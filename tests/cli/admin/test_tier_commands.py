@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from odradek.broker.tiering.stores.bucket_store import BucketStore
+from odradek.buckets.bucket_store import BucketStore
 from odradek.cli.problems import ExitCode
 from odradek.cli.tier import check
 from odradek.cli.tier.check import compare, still_missing
@@ -21,7 +21,7 @@ from odradek.storage.files.filesystem import RealFileSystem
 from odradek.storage.tiered.metadata_codec import REMOTE_LOG_METADATA_TOPIC
 from odradek.storage.tiered.store import IndexType, SegmentFiles
 from tests.broker.tiering.test_node_with_store import TIERED, create_topic, now_ms
-from tests.broker.tiering.test_stores import BATCHES, SEGMENT, Batches
+from tests.buckets.test_stores import BATCHES, SEGMENT, Batches
 from tests.cli.conftest import Shell
 from tests.storage.tiered.segments import remote_log, remote_segment
 from tests.support.memory_bucket import MemoryBucket

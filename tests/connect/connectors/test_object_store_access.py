@@ -8,7 +8,7 @@ from itertools import count
 
 import pytest
 
-from odradek.broker.tiering.stores.object_bucket import ObjectBucket
+from odradek.buckets.object_bucket import ObjectBucket
 from odradek.connect import ConnectError, try_sink
 from odradek.connect.connectors.s3.settings import BucketSettings
 from odradek.connect.connectors.s3.sink import S3Sink
@@ -128,7 +128,7 @@ def test_an_upload_outlasts_throttling(cloud, user):
 
 
 def test_an_upload_may_take_longer_than_a_read(cloud, monkeypatch):
-    monkeypatch.setattr("odradek.broker.tiering.stores.object_bucket.REQUEST_TIMEOUT", "50ms")
+    monkeypatch.setattr("odradek.buckets.object_bucket.REQUEST_TIMEOUT", "50ms")
     cloud.set(**KEYS)
     cloud.delay_s = 0.3
     assert signer(cloud, tiering()) == "ENVIRONMENT"

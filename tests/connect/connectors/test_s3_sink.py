@@ -16,7 +16,7 @@ import pytest
 from pyarrow import parquet
 
 from odradek.base.identifiers import TopicPartition
-from odradek.broker.tiering.stores.object_bucket import ObjectBucket
+from odradek.buckets.object_bucket import ObjectBucket
 from odradek.connect.connectors.s3.settings import S3Settings
 from odradek.connect.connectors.s3.sink import S3Sink
 from odradek.connect.data.logical_types import decimal_schema

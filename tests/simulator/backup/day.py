@@ -21,7 +21,7 @@ from odradek.backup.names import history_name
 from odradek.backup.service import BackupService
 from odradek.backup.source import Taken
 from odradek.backup.writer import INTERVAL_MS_DEFAULT, WINDOW_MS_DEFAULT, Settings
-from odradek.broker.tiering.stores.bucket import StoredObject
+from odradek.buckets.bucket import StoredObject
 from odradek.client.admin.core.topic_calls import NewTopic
 from tests.simulator.backup.services import URL
 from tests.simulator.machine.virtual_loop import InlineExecutor

@@ -22,7 +22,7 @@ from odradek.backup.packing import Sizes
 from odradek.backup.service import BackupService
 from odradek.backup.source import Source, Taken
 from odradek.backup.writer import Settings
-from odradek.broker.tiering.stores.bucket import StoredObject
+from odradek.buckets.bucket import StoredObject
 from odradek.client.admin.admin import Admin
 from odradek.client.errors import ClientError
 from odradek.controller import backup_commands

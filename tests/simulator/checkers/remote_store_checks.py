@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from odradek.base.identifiers import Uuid
-from odradek.broker.tiering.stores.object_names import LOG, object_name, owner_of
+from odradek.buckets.object_names import LOG, object_name, owner_of
 from odradek.records.batch import decode_records, iterate_batches
 from odradek.storage.files.names import LOG_SUFFIX
 from odradek.storage.tiered.metadata_codec import REMOTE_LOG_METADATA_TOPIC, decode_remote_record, identity_of

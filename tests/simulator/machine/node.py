@@ -24,7 +24,7 @@ from odradek.broker.assembly import NodeRun
 from odradek.broker.formatting import format_if_empty
 from odradek.broker.quorum.metadata_publisher import MetadataSubscriber
 from odradek.broker.ready_report import ReadyReport
-from odradek.broker.tiering.stores.bucket_store import BucketStore
+from odradek.buckets.bucket_store import BucketStore
 from odradek.config.broker.precedence import log_directories
 from odradek.config.broker.settings_file import load_broker_settings
 from odradek.config.settings import Settings

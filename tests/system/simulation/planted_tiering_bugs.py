@@ -7,10 +7,10 @@ from contextlib import contextmanager, suppress
 from unittest.mock import patch
 
 from odradek.broker.tiering import tiered_storage as schedule_module
-from odradek.broker.tiering.stores import bucket_store as store_module
-from odradek.broker.tiering.stores.bucket_store import BucketStore
-from odradek.broker.tiering.stores.object_names import LOG
 from odradek.broker.tiering.tiered_storage import TieredStorage
+from odradek.buckets import bucket_store as store_module
+from odradek.buckets.bucket_store import BucketStore
+from odradek.buckets.object_names import LOG
 from odradek.storage.tiered.remote_segment import RemoteSegment
 from odradek.storage.tiered.store import SegmentFiles, StoreUnavailable
 from tests.simulator.cluster_simulation import simulate_cluster, tiered_plan_of

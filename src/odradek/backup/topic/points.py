@@ -20,7 +20,7 @@ from odradek.backup.names import ObjectName, parse_name, point_time_text
 from odradek.backup.reader import ClusterState, HistoryReader
 from odradek.base.identifiers import Uuid
 from odradek.base.name_lists import counted
-from odradek.broker.tiering.stores.bucket import Bucket
+from odradek.buckets.bucket import Bucket
 from odradek.records.batch import BatchHeader, iterate_batches
 from odradek.standby.snapshot import TopicSnapshot
 

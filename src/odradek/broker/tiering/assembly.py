@@ -19,8 +19,8 @@ from odradek.broker.replicas.registry import PartitionRegistry
 from odradek.broker.tiering.metadata_topic import MetadataTopic
 from odradek.broker.tiering.metadata_topic_creation import MetadataTopicCreation
 from odradek.broker.tiering.parts import TieringParts
-from odradek.broker.tiering.stores.opening import open_store
 from odradek.broker.tiering.tiered_storage import TieredStorage
+from odradek.buckets.opening import open_store
 from odradek.config.broker.remote_store import metadata_topic_settings, store_address
 from odradek.config.broker.roles import is_broker
 from odradek.config.settings import Settings

@@ -9,8 +9,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from odradek.backup.errors import BackupError, DamagedObject
-from odradek.broker.tiering.stores.bucket import Bucket
-from odradek.broker.tiering.stores.opening import open_bucket
+from odradek.buckets.bucket import Bucket
+from odradek.buckets.opening import open_bucket
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.config.broker.remote_store import SCHEMES, StoreAddress
 from odradek.storage.files.filesystem import RealFileSystem

@@ -33,7 +33,7 @@ from odradek.base.allocator_tuning import keep_freed_memory
 from odradek.base.clock import SystemClock
 from odradek.base.errors import StorageFailure
 from odradek.base.units import duration_text
-from odradek.broker.tiering.stores.bucket import Bucket
+from odradek.buckets.bucket import Bucket
 from odradek.cli.backup.bucket_options import DAMAGE_HELP, add_bucket_arguments, backup_failures, bucket_of, folder_of
 from odradek.cli.backup.restore_report import Progress, changed_default_lines, check_space, plan_lines
 from odradek.cli.backup.restore_security import check_security, install_secret

@@ -14,7 +14,7 @@ from odradek.backup.names import point_time_text
 from odradek.backup.verification import Findings, Verification
 from odradek.base.name_lists import counted
 from odradek.base.units import bytes_text
-from odradek.broker.tiering.stores.bucket import Bucket
+from odradek.buckets.bucket import Bucket
 from odradek.cli.backup.bucket_options import add_bucket_arguments, backup_failures, bucket_of
 from odradek.cli.backup.restore import point_time
 from odradek.cli.backup.verify_restore import cluster_status, new_copy_command, restore_and_compare

@@ -22,7 +22,7 @@ from odradek.backup.restore_plan import new_plan
 from odradek.backup.restored_logs import NodeDirectories
 from odradek.base.clock import SystemClock
 from odradek.base.name_lists import counted
-from odradek.broker.tiering.stores.bucket import Bucket
+from odradek.buckets.bucket import Bucket
 from odradek.cli.backup.restore_report import Progress, check_space
 from odradek.cli.common.cluster_command import on_cluster
 from odradek.cli.output.report import Report

@@ -15,10 +15,10 @@ from typing import Final, NamedTuple
 
 from odradek.base.errors import SettingError
 from odradek.base.units import bytes_text
-from odradek.broker.tiering.stores.bucket import Bucket, StoredObject
-from odradek.broker.tiering.stores.bucket_store import BucketStore
-from odradek.broker.tiering.stores.object_names import CLAIMS_FOLDER, LOG, object_name, owner_of
-from odradek.broker.tiering.stores.opening import open_store
+from odradek.buckets.bucket import Bucket, StoredObject
+from odradek.buckets.bucket_store import BucketStore
+from odradek.buckets.object_names import CLAIMS_FOLDER, LOG, object_name, owner_of
+from odradek.buckets.opening import open_store
 from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.cluster_command import Report, add_cluster_arguments, is_wanted, not_wanted, on_cluster
 from odradek.cli.node.properties import read_properties_file

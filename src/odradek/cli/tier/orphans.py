@@ -11,8 +11,8 @@ from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
 from odradek.base.identifiers import EARLIEST_LOCAL_TIMESTAMP, EARLIEST_TIMESTAMP, TopicPartition, Uuid
-from odradek.broker.tiering.stores.bucket import StoredObject
-from odradek.broker.tiering.stores.object_names import owner_of
+from odradek.buckets.bucket import StoredObject
+from odradek.buckets.object_names import owner_of
 from odradek.cli.tier.metadata import RemoteLogs
 from odradek.cli.tier.ownership import Ownership
 from odradek.client.admin.admin_client import AdminClient

@@ -17,7 +17,7 @@ import pytest
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
-from odradek.broker.tiering.stores.bucket_store import BucketStore
+from odradek.buckets.bucket_store import BucketStore
 from odradek.cli.main import main
 from odradek.cli.problems import ExitCode
 from odradek.connect.connectors.s3.sink import S3Sink
@@ -25,14 +25,14 @@ from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.harness import try_sink
 from odradek.storage.tiered.store import StoreRefused
 from tests.broker.tiering.test_node_with_store import TIERED, create_topic, now_ms
-from tests.broker.tiering.test_stores import SEGMENT, check_segments_come_and_go, files
+from tests.buckets.test_stores import SEGMENT, check_segments_come_and_go, files
 from tests.support import azure_server
 from tests.support.google_server import google_server
 from tests.support.node_in_process import NodeInProcess
 from tests.support.raw_produce import batch_of, produce
 
 pytest.importorskip("obstore")
-from odradek.broker.tiering.stores.object_bucket import ObjectBucket
+from odradek.buckets.object_bucket import ObjectBucket
 from tests.support.polling import wait_until
 
 SEGMENTS = 3

@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 from odradek.base.error_codes import ErrorCode
-from odradek.broker.tiering.stores.bucket_store import BucketStore
+from odradek.buckets.bucket_store import BucketStore
 from odradek.cli.main import main
 from odradek.cli.problems import ExitCode
 from odradek.storage.tiered.store import StoreRefused
-from tests.broker.tiering.test_stores import BATCHES, SEGMENT, check_segments_come_and_go, files
+from tests.buckets.test_stores import BATCHES, SEGMENT, check_segments_come_and_go, files
 from tests.support.cluster_work import ClusterWork
 from tests.support.node_in_process import NodeInProcess
 from tests.support.raw_produce import batch_of, produce
@@ -23,8 +23,8 @@ from tests.support.s3_server import installed_servers, s3_server
 
 pytest.importorskip("obstore")
 pytest.importorskip("pyiceberg")
-from odradek.broker.tiering.stores.object_bucket import ObjectBucket
-from odradek.broker.tiering.stores.plain_downloads import PlainDownloads
+from odradek.buckets.object_bucket import ObjectBucket
+from odradek.buckets.plain_downloads import PlainDownloads
 from odradek.tables.catalog import catalog_properties
 from odradek.tables.data_files import write_rows
 from odradek.tables.iceberg_table import IcebergTable

@@ -8,7 +8,7 @@ from threading import Thread
 
 import pytest
 
-from odradek.broker.tiering.stores.plain_downloads import PAUSE_S, PlainDownloads
+from odradek.buckets.plain_downloads import PAUSE_S, PlainDownloads
 
 CONTENT = bytes(range(256)) * 4_000
 

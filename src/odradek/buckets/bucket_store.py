@@ -12,8 +12,8 @@ from math import inf
 from typing import Final, final
 
 from odradek.base.backoff import Backoff
-from odradek.broker.tiering.stores.bucket import Bucket
-from odradek.broker.tiering.stores.object_names import LOG, SUFFIXES, claim_name, object_name
+from odradek.buckets.bucket import Bucket
+from odradek.buckets.object_names import LOG, SUFFIXES, claim_name, object_name
 from odradek.storage.tiered.remote_segment import RemoteSegment
 from odradek.storage.tiered.store import IndexType, NotInStore, ReadableFile, SegmentFiles, StoreUnavailable
 

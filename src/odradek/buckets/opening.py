@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from odradek.broker.tiering.stores.bucket import Bucket
-from odradek.broker.tiering.stores.bucket_store import BucketStore
-from odradek.broker.tiering.stores.directory_bucket import DirectoryBucket
+from odradek.buckets.bucket import Bucket
+from odradek.buckets.bucket_store import BucketStore
+from odradek.buckets.directory_bucket import DirectoryBucket
 from odradek.config.broker.remote_store import StoreAddress
 from odradek.storage.files.filesystem import FileSystem
 
@@ -23,6 +23,6 @@ def open_bucket(address: StoreAddress, filesystem: FileSystem) -> Bucket:
     if address.scheme == "file":
         return DirectoryBucket(filesystem, address.path)
     # Imported lazily, so that nodes without an object store do not need the library.
-    from odradek.broker.tiering.stores.object_bucket import ObjectBucket
+    from odradek.buckets.object_bucket import ObjectBucket
 
     return ObjectBucket(address.url, address.options)

@@ -15,10 +15,10 @@ from urllib.parse import urlsplit
 from urllib.request import getproxies
 
 from odradek.base.install_hint import install_command
-from odradek.broker.tiering.stores.bucket import StoredObject
-from odradek.broker.tiering.stores.bucket_store import CHUNK_BYTES
-from odradek.broker.tiering.stores.object_errors import translated
-from odradek.broker.tiering.stores.plain_downloads import PlainDownloads
+from odradek.buckets.bucket import StoredObject
+from odradek.buckets.bucket_store import CHUNK_BYTES
+from odradek.buckets.object_errors import translated
+from odradek.buckets.plain_downloads import PlainDownloads
 from odradek.storage.tiered.store import NotInStore, StoreRefused
 from odradek.storage.tiered.store_response import reason
 from odradek.tables.object_stores import UPLOAD_TIMEOUT

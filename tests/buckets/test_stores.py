@@ -7,10 +7,10 @@ from os import urandom
 
 import pytest
 
-from odradek.broker.tiering.stores.bucket import Bucket, StoredObject
-from odradek.broker.tiering.stores.bucket_store import CHUNK_BYTES, BucketStore
-from odradek.broker.tiering.stores.directory_bucket import DirectoryBucket
-from odradek.broker.tiering.stores.object_names import Owner, object_name, owner_of
+from odradek.buckets.bucket import Bucket, StoredObject
+from odradek.buckets.bucket_store import CHUNK_BYTES, BucketStore
+from odradek.buckets.directory_bucket import DirectoryBucket
+from odradek.buckets.object_names import Owner, object_name, owner_of
 from odradek.storage.files.memory_filesystem import MemoryFileSystem
 from odradek.storage.tiered.store import IndexType, NotInStore, SegmentFiles, StoreRefused, StoreUnavailable
 from tests.storage.tiered.segments import remote_segment

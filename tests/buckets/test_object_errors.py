@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from odradek.broker.tiering.stores.object_errors import store_error
+from odradek.buckets.object_errors import store_error
 from odradek.storage.tiered.store import NotInStore, StoreError, StoreRefused, StoreUnavailable
 
 STATE = '\n\nDebug source:\nGeneric {\n    store: "S3",\n}'

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final, final
 
-from odradek.broker.tiering.stores.bucket import StoredObject
+from odradek.buckets.bucket import StoredObject
 from odradek.storage.errors import is_shortage
 from odradek.storage.files.filesystem import FileSystem
 from odradek.storage.tiered.store import NotInStore, StoreError, StoreRefused, StoreUnavailable

@@ -1,0 +1,1 @@
+"""Object stores and directories as buckets, for tiered storage and the backup."""
