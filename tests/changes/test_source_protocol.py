@@ -25,8 +25,8 @@ from odradek.changes.readability import (
 )
 from odradek.changes.source_state import MARKS_MAX, Mark, SourceState, TableFacts
 from odradek.client.admin.core.offset_calls import Committed
-from odradek.client.history.source_groups.offsets import Heartbeat, status_record
-from odradek.client.history.source_groups.reader import latest_report
+from odradek.services.upstream.source_groups.offsets import Heartbeat, status_record
+from odradek.services.upstream.source_groups.reader import latest_report
 
 NOW_MS = 1_800_000_000_000
 

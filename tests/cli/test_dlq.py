@@ -14,11 +14,11 @@ from odradek.cli.dlq import COMMAND
 from odradek.cli.main import main
 from odradek.client import Acl, AclOperation, BrokerError, ErrorCode, Header, NewTopic, ResourceKind, TopicPartition
 from odradek.client.blocking import Admin, Consumer, Producer
-from odradek.client.dead_letters.resending import Resender
 from odradek.client.processing.core.dead_letter import HEADER_PREFIX
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.settings import NoSettings
 from odradek.testing import Kafka
+from odradek.toolkit.dead_letters.resending import Resender
 from tests.cli.conftest import CommandResult
 from tests.connect.worker_server import WorkerServer
 from tests.support.polling import wait_until
@@ -247,7 +247,7 @@ def test_owners_of_a_shared_topic_resolve_only_their_own_records(cluster, odrade
 
 
 def test_scattered_state_that_exceeds_a_commit_is_stored_completely(cluster, odradek, monkeypatch):
-    monkeypatch.setattr("odradek.client.dead_letters.resolution._METADATA_CHARACTERS_MAX", 100)
+    monkeypatch.setattr("odradek.toolkit.dead_letters.resolution._METADATA_CHARACTERS_MAX", 100)
     write_dead_letters(cluster, "scatterer", [KeyError(), OSError(), ValueError()] * 400)
 
     odradek("dlq discard scatterer.dlq --error OSError --yes")
@@ -258,7 +258,7 @@ def test_scattered_state_that_exceeds_a_commit_is_stored_completely(cluster, odr
 
 
 def test_memory_does_not_grow_with_the_number_of_records(cluster, odradek, monkeypatch):
-    monkeypatch.setattr("odradek.client.dead_letters.reading._FETCH_BYTES_MAX", 1)
+    monkeypatch.setattr("odradek.toolkit.dead_letters.reading._FETCH_BYTES_MAX", 1)
     write_dead_letters(cluster, "hoarder", [KeyError()] * 200, value=lambda _: "x" * 100_000)
 
     tracemalloc.start()

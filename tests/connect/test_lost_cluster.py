@@ -19,8 +19,8 @@ SOURCE = {"connector.class": "FileStreamSource", "file": "/dev/null", "topic": "
 def test_worker_stops_when_its_cluster_is_gone(monkeypatch: pytest.MonkeyPatch) -> None:
     """`WorkerServer` fails when it takes a minute."""
     monkeypatch.setattr("odradek.connect.worker.status_writer.LAST_WORDS_S", 0.2, raising=False)
-    monkeypatch.setattr("odradek.client.services.state_topics.CLOSING_S", 0.2)
-    monkeypatch.setattr("odradek.client.services.group_membership._LEAVE_S_MAX", 0.2)
+    monkeypatch.setattr("odradek.services.state_topics.CLOSING_S", 0.2)
+    monkeypatch.setattr("odradek.services.group_membership._LEAVE_S_MAX", 0.2)
     settings = {"task.shutdown.graceful.timeout.ms": "200"}
     with Kafka({"group.initial.rebalance.delay.ms": "0"}) as kafka, WorkerServer(kafka.bootstrap, settings) as worker:
         assert worker("PUT /connectors/c/config", SOURCE)[0] == 201

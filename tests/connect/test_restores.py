@@ -7,11 +7,11 @@ from functools import partial
 import httpx
 import pytest
 
-from odradek.client.services import health
 from odradek.connect import RetriableError, SinkConnector, SourceConnector
 from odradek.connect.plugin.settings import NoSettings
 from odradek.connect.tasks import stall
 from odradek.connect.worker import progress
+from odradek.services import health
 from odradek.testing import Kafka
 from tests.connect.worker_server import QUICK_STOP, WorkerServer
 from tests.support.backups import back_up, copy_back

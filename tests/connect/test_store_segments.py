@@ -4,10 +4,10 @@ import asyncio
 
 from odradek.client import Admin
 from odradek.client.admin.core.topic_calls import NewTopic
-from odradek.client.services.state_topics import COMPACTION_LAG_MS, SEGMENT_MS, TopicPlan
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.store.state import Kind, State
 from odradek.connect.store.topic_store import TopicStore
+from odradek.services.state_topics import COMPACTION_LAG_MS, SEGMENT_MS, TopicPlan
 from odradek.testing import Kafka
 
 WEEK_MS = 604_800_000

@@ -6,8 +6,6 @@ from decimal import Decimal
 import pytest
 
 from odradek.client import ConsumerRecord
-from odradek.client.display.shown_data import compact_json
-from odradek.client.selection.condition import condition
 from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.avro_json import AvroFromJson
 from odradek.serde.formats.avro import AvroCodec
@@ -15,6 +13,8 @@ from odradek.serde.formats.json_schema import JsonSchemaCodec
 from odradek.serde.formats.protobuf import ProtobufCodec
 from odradek.serde.registered_schema import Schema
 from odradek.sql.engines.adhoc.record_filter import sql_condition
+from odradek.toolkit.display.shown_data import compact_json
+from odradek.toolkit.selection.condition import condition
 from odradek.values.primitives import shown_primitive
 from odradek.values.text import COLUMNS, DISPLAY
 

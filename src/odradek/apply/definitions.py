@@ -14,12 +14,12 @@ from odradek.base.secret_sources import SECRET_FILE_BYTES_MAX
 from odradek.base.units import parse_byte_rate, parse_positive_number
 from odradek.client.admin.core.credential_calls import MECHANISM_BY_NAME
 from odradek.client.admin.core.quota_calls import QuotaEntity
-from odradek.client.files.text_file import read_text
 from odradek.connect.core.owners import ASSIGNED_OWNER
 from odradek.security import quota_keys
 from odradek.security.acl import CLUSTER_NAME, OPERATIONS, WILDCARD, Acl, PatternType, Permission, ResourceKind
 from odradek.security.host import host_pattern_text
 from odradek.security.quota_keys import CLIENT_ID, IP, USER
+from odradek.toolkit.files.text_file import read_text
 from odradek.web.access.caller import as_principal
 
 RESOURCES: Final = {kind.name.lower(): kind for kind in OPERATIONS}

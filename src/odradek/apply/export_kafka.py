@@ -18,11 +18,11 @@ from odradek.client.admin.core.config_calls import Resource
 from odradek.client.admin.core.topic_calls import TopicSetting
 from odradek.client.connection.core.cluster import TopicDescription
 from odradek.client.errors import Refused, UnsupportedByBroker
-from odradek.client.services.core.usage import Role
 from odradek.config.resource_type import CLUSTER_DEFAULT, ConfigSource, ResourceType
 from odradek.security.acl import OPERATIONS, WILDCARD, Acl, AclOperation, PatternType, Permission, ResourceKind
 from odradek.security.quota_sentences import number, subject
 from odradek.security.sentences import sentence
+from odradek.services.core.usage import Role
 
 # Every cluster creates these for itself.
 _BROKER_TOPICS: Final = ("__consumer_offsets", "__transaction_state", "__share_group_state")

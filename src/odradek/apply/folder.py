@@ -29,12 +29,12 @@ from odradek.apply.variables import Variables
 from odradek.base.errors import ExplainedError
 from odradek.base.suggestions import did_you_mean
 from odradek.client.admin.core.quota_calls import QuotaEntity
-from odradek.client.files.text_file import read_text
 from odradek.schema.compatibility import CompatibilityLevel
 from odradek.security.acl import Acl
 from odradek.serde.registered_schema import Schema
 from odradek.serde.subjects.schema_file import REFERENCES_ENDING, TYPE_BY_ENDING
 from odradek.serde.subjects.schema_folder import read_folder as read_schemas
+from odradek.toolkit.files.text_file import read_text
 
 FILE_BYTES_MAX: Final = 16 << 20
 FILES_MAX: Final = 100_000

@@ -7,9 +7,9 @@ from dataclasses import replace
 from typing import final
 
 from odradek.apply.changes import Change, Plan, listed
-from odradek.client.services.core.usage import Usage, Use
 from odradek.security.acl import WILDCARD, Acl, AclOperation, Permission
 from odradek.security.service_authorizer import ServiceAuthorizer
+from odradek.services.core.usage import Usage, Use
 
 
 def can_affect_services(change: Change) -> bool:

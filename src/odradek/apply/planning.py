@@ -19,8 +19,8 @@ from odradek.apply.subfolders import LOCK_FILE
 from odradek.apply.topics import plan_topic_deletions, plan_topics
 from odradek.apply.usage import UsageReader, internal_topic_notes
 from odradek.client.connection.core.cluster import TopicDescription
-from odradek.client.services.core.usage import Role, Use
 from odradek.serde.registered_schema import Schema
+from odradek.services.core.usage import Role, Use
 from odradek.sql.libraries import require_sql_libraries
 from odradek.web.service_topics import has_internal_name
 

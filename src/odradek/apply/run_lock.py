@@ -25,9 +25,9 @@ from odradek.client.consumer.group_coordinator import GroupCoordinator
 from odradek.client.errors import BrokerError, ClientError, ConnectionLost, NoBrokersAvailable, OperationTimedOut
 from odradek.client.membership.core.retries import outcome_of
 from odradek.client.runtime.loop_time import RealTimeLoop
-from odradek.client.services.group_membership import GroupTerms, ServiceMember
 from odradek.protocol.messages.join_group import JoinGroupResponse
 from odradek.protocol.messages.leave_group import MemberIdentity
+from odradek.services.group_membership import GroupTerms, ServiceMember
 
 GROUP_ID: Final = "odradek-apply"
 PROTOCOL_TYPE: Final = "lock"

@@ -22,9 +22,9 @@ from odradek.apply.options import Options, Target
 from odradek.apply.results import PlanResult
 from odradek.base.child_process import exit_immediately, on_parent_exit
 from odradek.base.errors import ExplainedError, OdradekError, described
-from odradek.client.services.cluster_role import ClusterRole
 from odradek.config.client.context_settings import BOOTSTRAP_SERVERS
 from odradek.net.http_client import HttpClient
+from odradek.services.cluster_role import ClusterRole
 from odradek.web.clients.context import ServiceContext
 from odradek.web.clients.usage import SETTING_BY_SERVICE
 

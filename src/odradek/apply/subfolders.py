@@ -13,7 +13,7 @@ from pathlib import Path, PurePosixPath
 from typing import Final
 
 from odradek.apply.document import invalid
-from odradek.client.files.text_file import read_text
+from odradek.toolkit.files.text_file import read_text
 
 LOCK_FILE: Final = "odradek.lock"
 _LOCK_BYTES_MAX: Final = 16 << 20

@@ -22,12 +22,12 @@ from odradek.client.admin.core.topic_calls import DEFAULT, AlterTopicSettings, N
 from odradek.client.connection.core.cluster import TopicDescription
 from odradek.client.connection.core.keyed_call import Outcomes, V
 from odradek.client.errors import ClientError, Refused
-from odradek.client.services.core.usage import Role, Usage, Use, partition_problem, setting_problem
-from odradek.client.services.stateful_readers import growth_warnings
 from odradek.config.topic.table import TOPIC_SETTINGS
 from odradek.config.topic.validation_note import validation_notes
 from odradek.security.acl import AclOperation, ResourceKind
 from odradek.security.sentences import action
+from odradek.services.core.usage import Role, Usage, Use, partition_problem, setting_problem
+from odradek.services.stateful_readers import growth_warnings
 
 # Apache Kafka's controller writes at most 10,000 records for a request, including those of the topics' settings.
 _DRY_RUN_PARTITIONS_MAX: Final = 250

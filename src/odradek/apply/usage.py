@@ -7,7 +7,7 @@ from functools import cached_property
 from typing import final
 
 from odradek.apply.cluster import Cluster
-from odradek.client.services.core.usage import Usage, Use
+from odradek.services.core.usage import Usage, Use
 from odradek.web.clients.usage import reported_usage
 from odradek.web.service_topics import add_guesses
 

@@ -1,7 +1,7 @@
 """Everything that passes between a CDC source and its readers outside of the catalog, and why it cannot be a catalog record.
 
 None of it reports the state of a source or a table. Every task reports that only as the records of `odradek.changes.catalog`, and
-readers decide only from those. Where no catalog topic can carry them, `odradek.client.history.source_groups` translates them.
+readers decide only from those. Where no catalog topic can carry them, `odradek.services.upstream.source_groups` translates them.
 
 - **Headers and the transaction topic are data.** Each describes one event or transaction, and a reader needs it on reaching that event,
   which can be days later. The catalog is compacted to the present state, and Kafka does not order two topics.

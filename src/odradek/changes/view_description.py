@@ -1,4 +1,4 @@
-"""What a SQL server tells the sinks of a materialized view about its rows. `client.history.view_descriptions` carries it."""
+"""What a SQL server tells the sinks of a materialized view about its rows. `services.upstream.view_descriptions` carries it."""
 
 from __future__ import annotations
 

@@ -28,11 +28,6 @@ from odradek.base.json_value import compact_json
 from odradek.client.admin.admin import Admin
 from odradek.client.errors import ClientError
 from odradek.client.history.core.divergence import LogDiverged
-from odradek.client.services.core.progress import STALL_S, PartPositions
-from odradek.client.services.group_access import GroupAccess, group_access
-from odradek.client.services.health import ServiceHealth
-from odradek.client.services.state_replicas import REPLICAS_CHECK_S, StateReplicas
-from odradek.client.services.state_topics import TopicPlan
 from odradek.connect.access.admission import Admission
 from odradek.connect.access.rights import Rights
 from odradek.connect.client_settings import ClientSettings
@@ -72,6 +67,11 @@ from odradek.connect.worker.recent_logs import RecentLogs
 from odradek.connect.worker.status_writer import StatusWriter
 from odradek.connect.worker.worker import Worker
 from odradek.protocol.standby import StandbyStatus
+from odradek.services.core.progress import STALL_S, PartPositions
+from odradek.services.group_access import GroupAccess, group_access
+from odradek.services.health import ServiceHealth
+from odradek.services.state_replicas import REPLICAS_CHECK_S, StateReplicas
+from odradek.services.state_topics import TopicPlan
 from odradek.web.access.caller import Need
 from odradek.web.access.settings import AccessSettings, open_access
 from odradek.web.application import JsonApplication, Reply, json_route

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from odradek.client.display.platform_topics import has_state_suffix
+from odradek.toolkit.display.platform_topics import has_state_suffix
 
 # The service ID is between the prefix and `query_`.
 _QUERY_GROUP: Final = re.compile(r"_confluent-ksql-.*?query_(.+)")

@@ -19,12 +19,12 @@ from odradek.client.admin.core.log_dir_calls import LogDirectory
 from odradek.client.admin.redundancy import redundancy_warnings
 from odradek.client.admin.requests import Questions
 from odradek.client.connection.core.cluster import NO_LEADER, Cluster
-from odradek.client.tracing.calls import stalled_tables
 from odradek.health.readings import Readings, concurrently
 from odradek.health.verdict import WAIT_LONGER, Level, Line, Problem
 from odradek.protocol.messages.metadata import MetadataRequest, MetadataResponse
 from odradek.protocol.node_problems import SILENT_QUORUM
 from odradek.protocol.node_problems import Problem as NodeProblem
+from odradek.toolkit.tracing.calls import stalled_tables
 
 DISK_FULL_RATIO: Final = 0.9
 # A controller fetches the metadata log at least twice a second.

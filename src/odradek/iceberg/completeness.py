@@ -8,8 +8,8 @@ from typing import Final, final
 
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.history.completeness import TableTopic
-from odradek.client.history.core.completeness import Cause, ReadProgress
+from odradek.services.core.completeness import Cause, ReadProgress
+from odradek.services.upstream.completeness import TableTopic
 
 log = logging.getLogger("odradek.tables.keeping")
 

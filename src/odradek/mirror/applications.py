@@ -14,14 +14,14 @@ from odradek.client.admin.admin_client import AdminClient, wall_clock_ms
 from odradek.client.admin.core.offset_calls import CommitOffsets
 from odradek.client.connection.requester import Deadline
 from odradek.client.consumer.core.offsets import OffsetAndMetadata
-from odradek.client.display.platform_topics import has_state_suffix
 from odradek.client.errors import BrokerError
-from odradek.client.history.core.offset_values import UNVERIFIED_COPY, is_position_topic, is_task_metadata
 from odradek.mirror.copy_checks import StoredCopies
 from odradek.mirror.core.flow import Flow
 from odradek.mirror.core.group_places import GroupPlace
 from odradek.mirror.lag import topic_lags
 from odradek.mirror.topic_tail import TIMEOUT_S
+from odradek.services.core.offset_values import UNVERIFIED_COPY, is_position_topic, is_task_metadata
+from odradek.toolkit.display.platform_topics import has_state_suffix
 
 
 def is_application(places: Sequence[GroupPlace]) -> bool:

@@ -9,8 +9,8 @@ from typing import Final, final
 
 from odradek.base.identifiers import TopicPartition
 from odradek.base.prometheus import COUNTER, Family, Metric, escaped
-from odradek.client.services.cluster_role import PASSIVE
-from odradek.client.services.health import ServiceHealth, health_families
+from odradek.services.cluster_role import PASSIVE
+from odradek.services.health import ServiceHealth, health_families
 
 _BY_TOPIC: Final = ("flow", "topic")
 _BY_PARTITION: Final = ("flow", "topic", "partition")

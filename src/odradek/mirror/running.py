@@ -17,13 +17,8 @@ from odradek.client.admin.admin import Admin
 from odradek.client.admin.admin_client import AdminClient, wall_clock_ms
 from odradek.client.connection.core.backoff import retry_backoff_ms
 from odradek.client.errors import ClientError
-from odradek.client.history.fencing import is_fenced_by_restore
 from odradek.client.producer.transactions import Fenced
 from odradek.client.runtime.loop_time import monotonic_ms
-from odradek.client.services.cluster_role import ClusterRole
-from odradek.client.services.core.progress import STALL_S, PartPositions
-from odradek.client.services.health import ServiceHealth
-from odradek.client.services.state_topics import compact_often
 from odradek.mirror.access_keeping import AccessKeeping
 from odradek.mirror.announcing import Announcing
 from odradek.mirror.copying import Copying
@@ -35,6 +30,11 @@ from odradek.mirror.groups import Groups
 from odradek.mirror.metrics import FlowMetrics
 from odradek.mirror.target_history import CHECK_INTERVAL_MS, TargetHistory
 from odradek.mirror.topic_keeping import TopicKeeping, ready_internal
+from odradek.services.cluster_role import ClusterRole
+from odradek.services.core.progress import STALL_S, PartPositions
+from odradek.services.fencing import is_fenced_by_restore
+from odradek.services.health import ServiceHealth
+from odradek.services.state_topics import compact_often
 
 log = logging.getLogger("odradek.mirror")
 

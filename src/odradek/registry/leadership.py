@@ -17,8 +17,6 @@ from typing import Final, final
 from odradek.base.error_codes import ErrorCode
 from odradek.client.consumer.group_coordinator import ELSEWHERE
 from odradek.client.errors import ClientError
-from odradek.client.services.group_access import GroupAccess
-from odradek.client.services.group_membership import GroupTerms, ServiceMember
 from odradek.protocol.messages.join_group import JoinGroupResponse
 from odradek.registry.core.election import (
     DUPLICATE_URLS,
@@ -32,6 +30,8 @@ from odradek.registry.core.election import (
 )
 from odradek.registry.core.refusal import Code, Refusal
 from odradek.registry.leader_topic import LeaderTopic
+from odradek.services.group_access import GroupAccess
+from odradek.services.group_membership import GroupTerms, ServiceMember
 
 log = logging.getLogger("odradek.registry")
 

@@ -24,11 +24,6 @@ from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.errors import BrokerError, ClientError
 from odradek.client.producer.producer import Producer
-from odradek.client.services.core.progress import PartPositions
-from odradek.client.services.group_access import GroupAccess, group_access
-from odradek.client.services.health import ServiceHealth
-from odradek.client.services.state_replicas import REPLICAS_CHECK_S, StateReplicas
-from odradek.client.services.state_topics import READING, REPLICAS_WANTED, WRITING, StateTopics, TopicPlan, prepared
 from odradek.config.client.common_settings import BOOTSTRAP_SERVERS
 from odradek.config.client.consumer_settings import CONSUMER_SETTINGS
 from odradek.config.client.load import load_client_settings
@@ -38,6 +33,11 @@ from odradek.registry.core.refusal import Code, Refusal
 from odradek.registry.core.registration import lost_versions, records_of
 from odradek.registry.core.state import State
 from odradek.registry.core.topic_records import NoopKey, TopicRecord, UnreadableRecord
+from odradek.services.core.progress import PartPositions
+from odradek.services.group_access import GroupAccess, group_access
+from odradek.services.health import ServiceHealth
+from odradek.services.state_replicas import REPLICAS_CHECK_S, StateReplicas
+from odradek.services.state_topics import READING, REPLICAS_WANTED, WRITING, StateTopics, TopicPlan, prepared
 from odradek.web.periodic import repeating
 
 log = logging.getLogger("odradek.registry")

@@ -14,8 +14,6 @@ from typing import Final, final
 from starlette.requests import Request
 from starlette.routing import Route
 
-from odradek.client.services.cluster_role import PASSIVE, ClusterRole
-from odradek.client.services.core.usage import USAGE_PATH
 from odradek.registry.context_prefix import without_context_prefix
 from odradek.registry.core.election import Identity
 from odradek.registry.core.state import State
@@ -36,6 +34,8 @@ from odradek.registry.schema_reader import Parse, SchemaReader
 from odradek.registry.schema_usage import SchemaUsage
 from odradek.registry.schemas_topic import SchemasTopic, TopicSettings
 from odradek.registry.sharing import Sharing
+from odradek.services.cluster_role import PASSIVE, ClusterRole
+from odradek.services.core.usage import USAGE_PATH
 from odradek.web.access.access import Access
 from odradek.web.access.caller import Need
 from odradek.web.access.settings import AccessSettings, open_access

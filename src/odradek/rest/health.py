@@ -9,13 +9,13 @@ from contextlib import closing
 from typing import Final, final
 
 from odradek.base.errors import OdradekError
-from odradek.client.services.core.progress import STALL_S
-from odradek.client.services.health import BROKERS, READY, REQUEST_S_MAX
 from odradek.net.renewing_tls import process_expiries, warn_of_expiries
 from odradek.protocol.headers import RequestHeader, encode_request_header
 from odradek.protocol.messages.api_versions import ApiVersionsRequest
 from odradek.rest.callers import Callers
 from odradek.security.certificate_expiry import expiry_families
+from odradek.services.core.progress import STALL_S
+from odradek.services.health import BROKERS, READY, REQUEST_S_MAX
 from odradek.web.metrics import COUNTER, Family, Metric
 
 log = logging.getLogger("odradek.health")

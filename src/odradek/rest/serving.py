@@ -8,13 +8,13 @@ from collections.abc import AsyncIterator, Collection
 from contextlib import asynccontextmanager
 from typing import Final
 
-from odradek.client.services.health import INTERVAL_S
 from odradek.net.loopback import is_loopback
 from odradek.rest.access import ProxyAccess
 from odradek.rest.application import RestApplication
 from odradek.rest.callers import Callers
 from odradek.rest.health import Health
 from odradek.rest.settings import CONNECTIONS, ORIGINS, STALL_MS
+from odradek.services.health import INTERVAL_S
 from odradek.web.access.audit import Audit
 from odradek.web.access.kafka_logins import VERIFY_S
 from odradek.web.connection_limits import ConnectionLimits

@@ -14,12 +14,12 @@ from uuid import UUID
 from odradek.base.dependency_errors import DependencyUnavailable, dependency_failure
 from odradek.base.errors import OdradekError
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
-from odradek.client.display.shown_data import Decoded
 from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.errors import RegistryRefused, RegistryUnreachable, SerdeError
 from odradek.serde.frame import KEY_HEADER, VALUE_HEADER, Frame, read_frame
 from odradek.serde.reader import RecordReader
 from odradek.serde.registry_client import RegistryClient
+from odradek.toolkit.display.shown_data import Decoded
 from odradek.values.text import DISPLAY
 
 ASK_AGAIN_S: Final = 30.0

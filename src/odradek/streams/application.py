@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 from odradek.base.errors import SettingError
 from odradek.base.install_hint import import_hint
-from odradek.client.services.programs import check_intercepted
+from odradek.services.programs import check_intercepted
 from odradek.streams.dsl.builder import StreamsBuilder
 from odradek.streams.dsl.materialized import AnySerde
 from odradek.streams.testing.driver import TestDriver

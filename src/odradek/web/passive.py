@@ -19,7 +19,7 @@ from typing import Final
 from starlette.requests import Request
 
 from odradek.base.errors import OdradekError
-from odradek.client.services.cluster_role import PASSIVE, ClusterRole
+from odradek.services.cluster_role import PASSIVE, ClusterRole
 from odradek.web.access.settings import AccessSettings, open_access
 from odradek.web.application import JsonApplication
 from odradek.web.host import HostSettings, hosting

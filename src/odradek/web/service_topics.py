@@ -27,7 +27,11 @@ from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.config_calls import Resource
 from odradek.client.connection.core.cluster import NO_LEADER, Cluster, TopicDescription
-from odradek.client.services.core.usage import (
+from odradek.config.broker.own_settings import AUDIT_TOPIC
+from odradek.config.resource_type import ResourceType
+from odradek.records.record import Record
+from odradek.security.acl import AclOperation
+from odradek.services.core.usage import (
     COMPACTED,
     KEEPS_EVERYTHING,
     LIFETIME_SETTINGS,
@@ -38,10 +42,6 @@ from odradek.client.services.core.usage import (
     partition_problem,
     setting_problem,
 )
-from odradek.config.broker.own_settings import AUDIT_TOPIC
-from odradek.config.resource_type import ResourceType
-from odradek.records.record import Record
-from odradek.security.acl import AclOperation
 from odradek.web.cluster_permissions import allows_on_cluster
 from odradek.web.connect_topics import STATUS_KEYS, first_records, is_config_record
 from odradek.web.usage import audit_use

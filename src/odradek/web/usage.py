@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
-from odradek.client.services.core.usage import COMPACTED, POLICY, Role, Use
 from odradek.security.acl import AclOperation, ResourceKind
+from odradek.services.core.usage import COMPACTED, POLICY, Role, Use
 from odradek.web.access.access import Access
 from odradek.web.access.caller import Caller, principal_of
 

@@ -19,7 +19,7 @@ from typing import Final, NoReturn, final
 from odradek.base.errors import Misuse, OdradekError, SettingError
 from odradek.base.stop_signals import stop_signals
 from odradek.client.processing.errors import ProcessingFailed
-from odradek.client.services.programs import prepare_to_run
+from odradek.services.programs import prepare_to_run
 from odradek.worker.session import CLOSE_TIMEOUT_S, Session
 
 log = logging.getLogger("odradek.worker")

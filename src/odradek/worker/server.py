@@ -9,8 +9,8 @@ from typing import Protocol
 
 from odradek.client.admin.admin import Admin
 from odradek.client.processing.core.statistics import ProcessingStatistics
-from odradek.client.services.core.progress import PartPositions
-from odradek.client.services.health import ServiceHealth
+from odradek.services.core.progress import PartPositions
+from odradek.services.health import ServiceHealth
 from odradek.web.application import JsonApplication
 from odradek.web.host import HostSettings
 from odradek.web.metrics import HttpMetrics

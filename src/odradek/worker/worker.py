@@ -26,7 +26,7 @@ from odradek.client.processing.core.options import (
 from odradek.client.processing.core.retry import Retry
 from odradek.client.record_types import Key, Value
 from odradek.client.serialization import Deserializer, RecordDeserializer, RecordSerializer, Serializer, pair_serializer
-from odradek.client.services.programs import check_intercepted, reject_event_loop
+from odradek.services.programs import check_intercepted, reject_event_loop
 from odradek.worker.launcher import launch
 from odradek.worker.options import WorkerOptions
 from odradek.worker.session import Job, Session

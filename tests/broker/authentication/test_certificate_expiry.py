@@ -10,12 +10,12 @@ from odradek.broker.authentication import credential_watch
 from odradek.broker.authentication.certificate_renewal import CertificateRenewal
 from odradek.cli.node.security_folder import complete_folder, security_folder_of
 from odradek.cli.problems import CommandFailed
-from odradek.client.services.health import health_families
 from odradek.config.settings import Settings
 from odradek.net.expiry_warnings import ExpiryWarnings
 from odradek.net.renewing_tls import server_context, warn_of_expiries
 from odradek.security.certificate_expiry import DAY_MS, EXPIRY, CertificateExpiry, expiries_in
 from odradek.security.self_signed import AUTHORITY_VALID, expiry_of, issued, new_authority, renewed_if_due
+from odradek.services.health import health_families
 from tests.console.harness import started
 from tests.support.certificates import DAY, Authority
 from tests.support.node_in_process import NodeInProcess

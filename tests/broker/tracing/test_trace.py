@@ -20,14 +20,14 @@ from odradek.broker.tracing.fetch_trace import _located, _without_records
 from odradek.broker.tracing.session import NS_PER_S, SAMPLES_KEPT, Budget, Session
 from odradek.client import Admin, BrokerError, NewTopic, Producer, TopicPartition, UnsupportedByBroker
 from odradek.client.admin.core.quota_calls import entity
-from odradek.client.tracing.calls import TopicBrokers
-from odradek.client.tracing.replicas import ReplicaWatch
-from odradek.client.tracing.requests import RequestTrace, sender_of
 from odradek.net.output import FileRange
 from odradek.protocol.messages.fetch import FetchRequest
 from odradek.protocol.tracing import REPLICAS_RESOURCE, REQUESTS_RESOURCE, SAMPLES_PER_SECOND
 from odradek.security.acl import Acl, AclOperation, Permission, ResourceKind
 from odradek.testing import Kafka, KafkaCluster
+from odradek.toolkit.tracing.calls import TopicBrokers
+from odradek.toolkit.tracing.replicas import ReplicaWatch
+from odradek.toolkit.tracing.requests import RequestTrace, sender_of
 
 WAIT_S = 60
 

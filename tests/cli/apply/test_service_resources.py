@@ -10,7 +10,7 @@ import yaml
 from odradek.apply.planning import make_plan
 from odradek.apply.usage import UsageReader
 from odradek.client import ResourceKind
-from odradek.client.services.core.usage import Role, Usage, Use
+from odradek.services.core.usage import Role, Usage, Use
 from odradek.sql.client.remote import Remote
 from tests.access.cluster import acl, login, token
 from tests.cli.apply.generated_folder import record

@@ -6,11 +6,11 @@ import pytest
 
 from odradek.cli.records.record_output import YAML, printer
 from odradek.client import ConsumerRecord, Header
-from odradek.client.selection.condition import condition
-from odradek.client.selection.text_search import contains, key_is
 from odradek.console.records.files import csv_lines
 from odradek.console.records.values import Decoder
 from odradek.sql.engines.adhoc.record_filter import sql_condition
+from odradek.toolkit.selection.condition import condition
+from odradek.toolkit.selection.text_search import contains, key_is
 
 
 def keyed(key):

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 import msgpack  # type: ignore[import-untyped]
 import pytest
 
-from odradek.client.display.message_pack import DEPTH_MAX, NoMessagePack, unpacked
+from odradek.toolkit.display.message_pack import DEPTH_MAX, NoMessagePack, unpacked
 
 MOMENT = datetime(2026, 1, 31, 12, 0, 0, 250_000, tzinfo=UTC)
 

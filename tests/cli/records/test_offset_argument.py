@@ -9,7 +9,7 @@ from datetime import datetime, timedelta, timezone
 import pytest
 
 from odradek.cli.common.offset_argument import offset_argument, utc_offset_argument
-from odradek.client.selection.position import BEGINNING, END, Position
+from odradek.toolkit.selection.position import BEGINNING, END, Position
 
 NOW = datetime(2026, 3, 2, 12, 30, tzinfo=timezone(timedelta(hours=1)))
 

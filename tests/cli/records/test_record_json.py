@@ -12,9 +12,9 @@ from odradek.base.errors import InvalidInput
 from odradek.cli.records.produce import key_delimiter_of
 from odradek.cli.records.record_output import printer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
-from odradek.client.files import json_values, record_input
-from odradek.client.files.record_input import CSV, JSON, RECORDS, field_of, records_in
 from odradek.records.record import Header
+from odradek.toolkit.files import json_values, record_input
+from odradek.toolkit.files.record_input import CSV, JSON, RECORDS, field_of, records_in
 
 DOCUMENTS = st.recursive(
     st.none() | st.booleans() | st.integers() | st.floats() | st.text(max_size=5),

@@ -9,8 +9,8 @@ import pytest
 
 from odradek.cli.records.record_output import JSON, KCAT, RAW, VALUE, YAML, printer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
-from odradek.client.display.shown_data import Decoded
 from odradek.records.record import Header
+from odradek.toolkit.display.shown_data import Decoded
 
 ORDER = Decoded({"id": 7, "amount": Decimal("12.50")})
 

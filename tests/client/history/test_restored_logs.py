@@ -11,7 +11,7 @@ from odradek.client.history import write_history
 from odradek.client.history.checking import check_positions
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.history.core.position import LogPosition
-from odradek.client.services.state_topics import READING, WRITING, StateTopics
+from odradek.services.state_topics import READING, WRITING, StateTopics
 from odradek.testing import Kafka
 from tests.support.backups import back_up, copy_back
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from odradek.client.history.core.completeness import Cause
+from odradek.services.core.completeness import Cause
 from tests.connect.copies.columns import INT
 from tests.connect.copies.comparison import compare
 from tests.connect.copies.history import History, Step

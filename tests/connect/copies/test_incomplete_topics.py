@@ -9,8 +9,8 @@ import pytest
 import odradek.sql
 from odradek.client import Admin, TopicPartition, blocking
 from odradek.client.consumer.partition_reader import PartitionReader
-from odradek.client.history.core.completeness import Cause
 from odradek.iceberg import topic_writer
+from odradek.services.core.completeness import Cause
 from odradek.streams import PositionLost, Streams
 from odradek.streams.runtime.clients import Environment
 from odradek.streams.runtime.instance import Instance

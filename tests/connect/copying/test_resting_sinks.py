@@ -15,13 +15,13 @@ from odradek.client import Admin, Producer
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.client.connection.requester import Requester
-from odradek.client.history.source_topics import SourceTopics
-from odradek.client.history.view_descriptions import write_view_description
-from odradek.client.history.view_heartbeats import ViewHeartbeat, write_view_heartbeat
 from odradek.connect.copying import resting_sinks
 from odradek.connect.copying.input_watch import DESCRIPTION_INTERVAL_S, InputWatch
 from odradek.connect.copying.resting_sinks import RestingSinks
 from odradek.connect.tasks.rest import KnownCatalog, Rest, SinkInput
+from odradek.services.upstream.source_topics import SourceTopics
+from odradek.services.upstream.view_descriptions import write_view_description
+from odradek.services.upstream.view_heartbeats import ViewHeartbeat, write_view_heartbeat
 from odradek.testing import Kafka
 
 SOURCE = CatalogSource("shop", "postgresql", "")

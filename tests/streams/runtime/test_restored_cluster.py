@@ -8,8 +8,8 @@ from unittest.mock import AsyncMock
 import pytest
 
 from odradek.client import Consumer, NewTopic, OffsetAndMetadata
-from odradek.client.services import health
-from odradek.client.services.core.progress import ProgressWatch
+from odradek.services import health
+from odradek.services.core.progress import ProgressWatch
 from odradek.streams.runtime import history_guard, idle_mode
 from odradek.streams.runtime.clients import Environment
 from odradek.streams.runtime.instance import Instance

@@ -15,9 +15,9 @@ from odradek.broker.metrics import disks
 from odradek.broker.metrics.standby import BACKUP_HAS_POINT, BACKUP_INTERVAL, BACKUP_POINT_AGE, HAS_POINT, POINT_AGE
 from odradek.broker.share.metrics import DISCARDED
 from odradek.cli.main import main
-from odradek.client.services.health import BROKERS, READY, STALLED
 from odradek.connect.copying import metrics as copy_metrics
 from odradek.mirror.metrics import LAG_SECONDS, REWOUND
+from odradek.services.health import BROKERS, READY, STALLED
 from odradek.sql.runtime.running.freshness import SOURCE_STALENESS, STALENESS_LIMIT, VIEW_STALENESS
 from odradek.worker.metrics import METRIC_BY_FIELD
 from tests.support.odradek_node import free_port

@@ -7,8 +7,8 @@ from contextlib import ExitStack, suppress
 import httpx
 import pytest
 
-from odradek.client.services.state_replicas import StateReplicas
 from odradek.console.cluster.services import Service
+from odradek.services.state_replicas import StateReplicas
 from odradek.sql.client.connection import connect
 from odradek.sql.runtime.server.command_log import KEEPS_EVERYTHING
 from odradek.testing import KafkaCluster

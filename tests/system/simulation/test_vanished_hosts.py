@@ -23,10 +23,10 @@ from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.group_coordinator import GroupCoordinator
 from odradek.client.errors import ConnectionLost
 from odradek.client.producer.producer import Producer
-from odradek.client.services.group_membership import GroupTerms, ServiceMember
 from odradek.protocol.api_keys import BROKER_HEARTBEAT
 from odradek.protocol.messages.describe_groups import DescribeGroupsRequest, DescribeGroupsResponse
 from odradek.protocol.messages.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
+from odradek.services.group_membership import GroupTerms, ServiceMember
 from tests.broker.quorum.three_nodes import Cluster, active_controller, quorum_of
 from tests.simulator.clients.group_witness import NoWitness
 from tests.simulator.machine.disk import CrashKind

@@ -15,10 +15,10 @@ from odradek.cli.standby import promote
 from odradek.cli.topic import other_copies
 from odradek.client import Consumer, TopicPartition
 from odradek.client.history.core.divergence import LogDiverged
-from odradek.client.services.cluster_role import is_lossless_between
-from odradek.client.services.state_topics import READING
 from odradek.mirror.metrics import problems
 from odradek.protocol.standby import StandbyStatus
+from odradek.services.cluster_role import is_lossless_between
+from odradek.services.state_topics import READING
 from odradek.standby.link_warnings import CLEAR_CREDENTIALS
 from odradek.testing import Kafka
 from tests.mirror.identical import Link

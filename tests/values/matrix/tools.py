@@ -8,7 +8,6 @@ import pyarrow as pa
 from pyarrow import parquet
 
 from odradek.client import ConsumerRecord
-from odradek.client.display.record_json import json_line
 from odradek.connect.converters.choice import converter_for
 from odradek.iceberg.registered_values import RegisteredValues
 from odradek.serde import AvroSerde, JsonSchemaSerde, ProtobufSerde
@@ -25,6 +24,7 @@ from odradek.tables.iceberg_table import IcebergTable
 from odradek.tables.layout import Form
 from odradek.tables.log_position import LogPosition
 from odradek.tables.record_columns import RAW_SCHEMA
+from odradek.toolkit.display.record_json import json_line
 from tests.values.matrix.generator import listed
 
 CONVERTERS = {"AVRO": "avro.AvroConverter", "PROTOBUF": "protobuf.ProtobufConverter", "JSON_SR": "json.JsonSchemaConverter"}

@@ -33,9 +33,9 @@ from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.client.connection.core.cluster import TopicDescription
 from odradek.client.connection.requester import Deadline
 from odradek.client.errors import BrokerError
-from odradek.client.services.core.usage import Usage
 from odradek.controller.topic_names import is_internal_topic
 from odradek.metadata.standby_state import is_local_topic
+from odradek.services.core.usage import Usage
 from odradek.standby.snapshot import TopicSnapshot
 from odradek.web.service_topics import add_guesses
 

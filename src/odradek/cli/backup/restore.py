@@ -43,7 +43,7 @@ from odradek.cli.common.offset_argument import offset_argument, print_zone_notes
 from odradek.cli.node.up import node_count
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.quorum.voters import node_number
-from odradek.client.selection.position import END, Position
+from odradek.toolkit.selection.position import END, Position
 
 THREADS: Final = 8
 MACHINES_MAX: Final = 100

@@ -18,12 +18,12 @@ from odradek.base.errors import Misuse
 from odradek.cli.problems import CommandFailed
 from odradek.client import Admin
 from odradek.client.connection.secure_connector import http_login
-from odradek.client.services.core.usage import Role, parse_uses
 from odradek.security.acl import AclOperation, ResourceKind
 from odradek.security.sentences import who
 from odradek.serde.errors import RegistryUnreachable
 from odradek.serde.registered_schema import Refusal
 from odradek.serde.registry_client import RegistryClient
+from odradek.services.core.usage import Role, parse_uses
 from odradek.web.access.access import basic_authorization
 from odradek.web.access.audit import connection_settings
 from odradek.web.access.kafka_access import kafka_access

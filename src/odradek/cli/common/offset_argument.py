@@ -15,7 +15,7 @@ from datetime import UTC, datetime, time, timedelta, tzinfo
 from typing import Final
 
 from odradek.cli.common.durations import span_type
-from odradek.client.selection.position import BEGINNING, END, Position
+from odradek.toolkit.selection.position import BEGINNING, END, Position
 
 _AGO: Final = re.compile(r"(\d+) ?(second|minute|hour|day|week)s? ago")
 _DAY: Final = re.compile(r"(?:(today|yesterday) ?)?(?:(\d{1,2}):(\d{2})(?::(\d{2}))?)?")

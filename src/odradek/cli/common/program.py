@@ -80,7 +80,7 @@ def load_program(options: argparse.Namespace, kind: type[P], context_settings: C
 
 
 def _imported(text: str, kind: type[P]) -> P:
-    from odradek.client.services.programs import RunIntercepted, intercepting_run
+    from odradek.services.programs import RunIntercepted, intercepting_run
 
     source, _, name = text.partition(":")
     if not is_program(text) and not all(map(str.isidentifier, source.split("."))):

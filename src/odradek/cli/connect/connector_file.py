@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Final, final
 
 from odradek.cli.problems import CommandFailed
-from odradek.client.files.text_file import read_text
 from odradek.config.properties import parse_properties
+from odradek.toolkit.files.text_file import read_text
 
 FILE_BYTES_MAX: Final = 4 << 20
 NAME: Final = "name"

@@ -20,7 +20,6 @@ from odradek.cli.connect.connector_file import ConnectorFile, read_configuration
 from odradek.cli.connect.dependencies import dependencies_of
 from odradek.cli.connect.listener import listener_of
 from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.client.services.cluster_role import ClusterRole
 from odradek.config.client.context_settings import is_of_registry
 from odradek.config.properties import parse_properties
 from odradek.connect.client_settings import ClientSettings
@@ -30,6 +29,7 @@ from odradek.connect.plugin.catalog import Catalog
 from odradek.connect.plugin.settings import settings_from
 from odradek.connect.serving import ServingWorker, WorkerPlan, serving_worker
 from odradek.connect.worker.recent_logs import THREAD_PREFIX
+from odradek.services.cluster_role import ClusterRole
 from odradek.supervisor.ready_output import print_line
 from odradek.web.passive import Wait, on_port, serve_by_role, serving_passive
 from odradek.web.refusal import HttpRefusal

@@ -18,9 +18,9 @@ from odradek.client.admin.admin_client import AdminClient
 from odradek.client.connection.core.cluster import TopicDescription
 from odradek.client.dead_letters.core.letter import UNKNOWN_OWNER, Owner
 from odradek.client.dead_letters.core.summary import Summary
-from odradek.client.dead_letters.discovery import likely_topics, newest_ranges, readable_topics
-from odradek.client.dead_letters.reading import read_pages, stored_ranges
 from odradek.client.errors import ClientError
+from odradek.toolkit.dead_letters.discovery import likely_topics, newest_ranges, readable_topics
+from odradek.toolkit.dead_letters.reading import read_pages, stored_ranges
 
 COLUMNS: Final = ("topic", "owner", "open", "error_kinds", "oldest")
 

@@ -29,9 +29,9 @@ from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.client.dead_letters.core.letter import DeadLetter, Owner
 from odradek.client.dead_letters.core.queue import Queue
 from odradek.client.dead_letters.core.selection import Selection
-from odradek.client.dead_letters.resolution import store_queue
 from odradek.client.producer.producer import Producer
 from odradek.config.client.producer_settings import PRODUCER_SETTINGS
+from odradek.toolkit.dead_letters.resolution import store_queue
 
 STORE_INTERVAL_S: Final = 2.0
 ORIGINS_MAX: Final = 100_000

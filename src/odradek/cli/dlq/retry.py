@@ -19,8 +19,8 @@ from odradek.client.admin.admin_client import AdminClient
 from odradek.client.dead_letters.core.letter import DeadLetter
 from odradek.client.dead_letters.core.queue import Queue
 from odradek.client.dead_letters.core.retry_route import RetryRoute
-from odradek.client.dead_letters.resending import Resender
-from odradek.client.dead_letters.resolution import store_queue
+from odradek.toolkit.dead_letters.resending import Resender
+from odradek.toolkit.dead_letters.resolution import store_queue
 
 STEP_RECORDS: Final = 1_000
 FAILURES_SHOWN_MAX: Final = 20

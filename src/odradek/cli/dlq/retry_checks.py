@@ -13,8 +13,8 @@ from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.group_description import CONSUMER_PROTOCOL_TYPE, EMPTY, SHARE, STREAMS
 from odradek.client.dead_letters.core.letter import OwnerKind
 from odradek.client.dead_letters.core.retry_route import GroupTopics, RetryRoute
-from odradek.client.dead_letters.resending import reject_followed_tables
 from odradek.client.dead_letters.retention import visible_settings
+from odradek.toolkit.dead_letters.resending import reject_followed_tables
 
 
 async def checked_route(scan: TopicScan, selected: Selected) -> RetryRoute:

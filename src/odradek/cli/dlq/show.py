@@ -19,9 +19,9 @@ from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.consumer.core.consumer_record import ConsumerRecord
 from odradek.client.dead_letters.core.letter import STREAMS_PREFIX
-from odradek.client.display.record_json import envelope
 from odradek.client.processing.core.dead_letter import HEADER_PREFIX
 from odradek.config.redaction import redacted_text
+from odradek.toolkit.display.record_json import envelope
 
 COLUMNS: Final = ("id", "time", "origin", "key", "value", "error")
 # A table is laid out as a whole. JSON is printed as it is read.

@@ -17,10 +17,10 @@ from odradek.client.connection.core.cluster import TopicDescription
 from odradek.client.dead_letters.core.letter import UNKNOWN_OWNER, DeadLetter, Owner, OwnerKind
 from odradek.client.dead_letters.core.queue import LetterPage, Queue
 from odradek.client.dead_letters.core.selection import Selection
-from odradek.client.dead_letters.reading import Ranges, read_pages, stored_ranges
-from odradek.client.dead_letters.resolution import read_queue
 from odradek.client.dead_letters.retention import read_expiry
 from odradek.client.errors import BrokerError
+from odradek.toolkit.dead_letters.reading import Ranges, read_pages, stored_ranges
+from odradek.toolkit.dead_letters.resolution import read_queue
 
 OWNERS_MAX: Final = 1_000
 EVERYTHING: Final = Selection()

@@ -13,11 +13,11 @@ from odradek.cli.doctor.port_inspection import presented_certificate
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.connection.core.address import Address
 from odradek.client.errors import ClientError
-from odradek.client.tracing.calls import broker_credentials
 from odradek.config.client.load import load_known_settings
 from odradek.config.client.security_settings import SECURITY_SETTINGS
 from odradek.net.client_tls import client_expiries
 from odradek.security.certificate_expiry import DAY_MS, CertificateExpiry
+from odradek.toolkit.tracing.calls import broker_credentials
 
 # Until then, an approaching expiry is only a warning.
 URGENT_MS: Final = 14 * DAY_MS

@@ -34,11 +34,11 @@ from odradek.cli.records.record_rate import RecordRate
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.errors import BrokerError
-from odradek.client.selection.condition import condition
-from odradek.client.selection.position import END
-from odradek.client.selection.record_filter import Predicate
-from odradek.client.selection.text_search import contains, grep
 from odradek.config.client.consumer_settings import CONSUMER_SETTINGS
+from odradek.toolkit.selection.condition import condition
+from odradek.toolkit.selection.position import END
+from odradek.toolkit.selection.record_filter import Predicate
+from odradek.toolkit.selection.text_search import contains, grep
 
 POLL_TIMEOUT_S: Final = 0.2
 RECORDS_PER_POLL: Final = 5_000

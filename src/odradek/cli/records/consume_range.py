@@ -10,8 +10,8 @@ from typing import Final, final
 from odradek.base.identifiers import TopicPartition
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
-from odradek.client.selection.offset_finder import OffsetFinder
-from odradek.client.selection.position import BEGINNING, END, Position, time_window
+from odradek.toolkit.selection.offset_finder import OffsetFinder
+from odradek.toolkit.selection.position import BEGINNING, END, Position, time_window
 
 # A member without partitions waits this long before it finishes. In an incremental rebalance, its first assignment is empty, and
 # partitions follow when their owners have revoked them.

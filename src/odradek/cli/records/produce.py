@@ -21,8 +21,8 @@ from odradek.cli.common.target_topic import find_topic
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.records import BINARY_PRIMITIVES
 from odradek.cli.records.record_writing import STANDARD_INPUT, RecordWriting
-from odradek.client.files.record_input import CSV, FORMATS, JSON, RECORDS, format_of
 from odradek.config.client.producer_settings import PRODUCER_SETTINGS
+from odradek.toolkit.files.record_input import CSV, FORMATS, JSON, RECORDS, format_of
 
 if TYPE_CHECKING:
     from odradek.cli.records.schema_encoding import Encoder

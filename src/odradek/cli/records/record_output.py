@@ -11,8 +11,8 @@ from typing import Any, Final
 from odradek.cli.output.colours import coloured_json
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
-from odradek.client.display.record_json import json_line, printed_envelope
-from odradek.client.display.shown_data import Decoded, compact_json
+from odradek.toolkit.display.record_json import json_line, printed_envelope
+from odradek.toolkit.display.shown_data import Decoded, compact_json
 
 VALUE: Final = "value"
 JSON: Final = "json"

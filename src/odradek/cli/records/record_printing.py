@@ -15,10 +15,10 @@ from odradek.cli.output.colours import is_coloured
 from odradek.cli.output.status_line import PlainLines, StatusLine
 from odradek.cli.records.record_output import RAW, VALUE, printer, readable
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
-from odradek.client.display.message_pack import NoMessagePack, unpacked
-from odradek.client.display.record_json import envelope
-from odradek.client.display.shown_data import Decoded
-from odradek.client.selection.record_filter import RecordFilter
+from odradek.toolkit.display.message_pack import NoMessagePack, unpacked
+from odradek.toolkit.display.record_json import envelope
+from odradek.toolkit.display.shown_data import Decoded
+from odradek.toolkit.selection.record_filter import RecordFilter
 from odradek.values.text import plain
 
 # The choices of `--decode`.

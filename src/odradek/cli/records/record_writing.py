@@ -18,15 +18,15 @@ from odradek.cli.output.status_line import status_line
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.records.input_progress import InputProgress
 from odradek.client.errors import ClientError
-from odradek.client.files.csv_rows import CsvOptions
-from odradek.client.files.input_record import InputRecord
-from odradek.client.files.read_ahead import ReadAhead
-from odradek.client.files.record_input import LINES, field_of, format_of, line_blocks, records_in
 from odradek.client.producer.core.line_block import LineBlock
 from odradek.client.producer.delivery import Delivery
 from odradek.client.producer.producer import BufferFull, Producer
 from odradek.config.client.producer_settings import MAX_REQUEST_SIZE
 from odradek.records.record import Header
+from odradek.toolkit.files.csv_rows import CsvOptions
+from odradek.toolkit.files.input_record import InputRecord
+from odradek.toolkit.files.read_ahead import ReadAhead
+from odradek.toolkit.files.record_input import LINES, field_of, format_of, line_blocks, records_in
 
 if TYPE_CHECKING:
     from odradek.cli.records.schema_encoding import Encoder
@@ -271,7 +271,7 @@ def _note(text: str) -> None:
 
 
 def _suggest_types(row: InputRecord) -> bool:
-    from odradek.client.files.csv_types import numeric_columns
+    from odradek.toolkit.files.csv_types import numeric_columns
 
     if titles := numeric_columns(row.fields):
         _note(f"the numbers in {', '.join(map(repr, titles[:5]))} are written as text; use --infer-types, or --values text to keep that")

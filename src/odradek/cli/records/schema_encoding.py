@@ -13,8 +13,6 @@ from odradek.base import long_numbers
 from odradek.base.install_hint import install_command
 from odradek.cli.common.cluster_registry import registry_of
 from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.client.files.input_record import InputRecord
-from odradek.client.files.record_input import PARQUET, format_of
 from odradek.records.record import Header
 from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.errors import RegistryError, RegistryRefused, SubjectError
@@ -24,6 +22,8 @@ from odradek.serde.registered_schema import Schema
 from odradek.serde.subjects.schema_file import read_schema_file
 from odradek.serde.subjects.versions import with_versions
 from odradek.serde.writer import RecordWriter, latest_schema, primitive_bytes
+from odradek.toolkit.files.input_record import InputRecord
+from odradek.toolkit.files.record_input import PARQUET, format_of
 
 # Serializes a non-null key or value of a record, and may add the schema id to the headers.
 Encoder = Callable[[bytes, InputRecord, list[Header]], bytes | None]
@@ -83,8 +83,8 @@ def _writer(options: argparse.Namespace, subject: str, *, is_key: bool) -> Recor
 
 def _parquet_schema(options: argparse.Namespace) -> Schema | None:
     """Return the Avro schema of the first file. A file that cannot be read is reported when it is sent."""
-    from odradek.client.files.parquet_rows import value_columns
     from odradek.serde.frame_serializer import avro_schema_of
+    from odradek.toolkit.files.parquet_rows import value_columns
 
     columns = value_columns(Path(options.files[0]))
     return None if columns is None else avro_schema_of(columns)

@@ -13,13 +13,13 @@ from typing import Final
 from odradek.cli.common.cluster_registry import PREFIX
 from odradek.cli.common.service_options import access_settings, peer_tls, tls_files
 from odradek.cli.problems import ExitCode
-from odradek.client.services.cluster_role import ClusterRole
 from odradek.registry.leadership import GROUP_DEFAULT, ElectionSettings
 from odradek.registry.registry import Rules
 from odradek.registry.schemas_topic import TopicSettings
 from odradek.registry.serving import RegistrySettings, serving_registry
 from odradek.schema.compatibility import CompatibilityLevel
 from odradek.schema.formats import parse
+from odradek.services.cluster_role import ClusterRole
 from odradek.supervisor.ready_output import print_line
 from odradek.web.access.audit import connection_settings
 from odradek.web.host import HostSettings

@@ -16,7 +16,7 @@ from odradek.cli.common.service_options import access_settings, context_certific
 from odradek.cli.problems import ExitCode
 from odradek.cli.sql.dependencies import dependencies_of
 from odradek.cli.sql.engine_options import PORT_DEFAULT, context_connect, context_registry, engine_settings, read_settings
-from odradek.client.services.cluster_role import ClusterRole
+from odradek.services.cluster_role import ClusterRole
 from odradek.sql.runtime.running.garbage_collection import tuned_garbage_collector
 from odradek.sql.runtime.server.settings import ADVERTISED_LISTENER, LISTENERS, SERVICE_ID, SqlSettings
 from odradek.sql.serving.rest.serving import ServerOptions, access_client, serving_passive_sql, serving_sql

@@ -16,7 +16,7 @@ from odradek.cli.common.cluster_command import failed
 from odradek.cli.problems import CommandFailed
 from odradek.cli.streams.reset_plan import Evidence, TopicPlan, plan_topics
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.history.core.offset_values import position_topic_name
+from odradek.services.core.offset_values import position_topic_name
 from odradek.streams.assignment.partitions import AssignmentError, lay_out_tasks
 from odradek.streams.edits.deployed import REBUILDING
 from odradek.streams.edits.verdicts import Comparison

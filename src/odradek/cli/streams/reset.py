@@ -30,9 +30,9 @@ from odradek.client.admin.any_type import describe_groups
 from odradek.client.admin.core.group_description import STREAMS
 from odradek.client.consumer.core.fetch_calls import IsolationLevel
 from odradek.client.errors import BrokerError
-from odradek.client.history.core.offset_values import is_position_topic, position_topic_name
-from odradek.client.selection.offset_finder import OffsetFinder
-from odradek.client.selection.position import BEGINNING, Position
+from odradek.services.core.offset_values import is_position_topic, position_topic_name
+from odradek.toolkit.selection.offset_finder import OffsetFinder
+from odradek.toolkit.selection.position import BEGINNING, Position
 
 if TYPE_CHECKING:
     from odradek.streams.runtime.clients import Clients

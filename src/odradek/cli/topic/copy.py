@@ -29,14 +29,14 @@ from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.consumer_record import ConsumerRecord
 from odradek.client.producer.delivery import Delivery
 from odradek.client.producer.producer import BufferFull, Producer
-from odradek.client.selection.condition import condition
-from odradek.client.selection.offset_finder import OffsetFinder
-from odradek.client.selection.position import BEGINNING, END
-from odradek.client.selection.record_filter import RecordFilter
-from odradek.client.selection.unseen_fields import UnseenFields
 from odradek.config.client.admin_settings import ADMIN_SETTINGS
 from odradek.config.client.consumer_settings import CONSUMER_SETTINGS
 from odradek.config.client.producer_settings import PRODUCER_SETTINGS
+from odradek.toolkit.selection.condition import condition
+from odradek.toolkit.selection.offset_finder import OffsetFinder
+from odradek.toolkit.selection.position import BEGINNING, END
+from odradek.toolkit.selection.record_filter import RecordFilter
+from odradek.toolkit.selection.unseen_fields import UnseenFields
 
 TAKEN_MAX: Final = 5_000
 LOOK_S: Final = 0.2

@@ -14,7 +14,7 @@ from odradek.cli.common.chosen_registry import add_registry_arguments
 from odradek.cli.common.cluster_command import add_cluster_arguments
 from odradek.cli.common.offset_argument import print_zone_notes, utc_offset_argument
 from odradek.cli.problems import CommandFailed
-from odradek.client.selection.position import BEGINNING, END
+from odradek.toolkit.selection.position import BEGINNING, END
 
 LIBRARY: Final = "pyarrow"
 ISOLATION_LEVELS: Final = ("read_committed", "read_uncommitted")

@@ -35,12 +35,12 @@ from odradek.client.consumer.core.fetch_calls import IsolationLevel
 from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader, ReadBatches
 from odradek.client.errors import ClientError
-from odradek.client.selection.offset_finder import OffsetFinder
-from odradek.client.selection.position import END, Position, time_window
 from odradek.iceberg.registered_values import RegisteredValues
 from odradek.tables.destination import Destination, UnknownDestination, destination
 from odradek.tables.layout import Form, Layout, NoObjects, misfit_count, misfits_text
 from odradek.tables.topic_files import ExistingFiles, ForeignFiles, TopicFiles
+from odradek.toolkit.selection.offset_finder import OffsetFinder
+from odradek.toolkit.selection.position import END, Position, time_window
 from odradek.values.inference import integer_format
 
 # The column types are inferred from the first and last records of a few partitions.

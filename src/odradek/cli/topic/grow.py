@@ -11,7 +11,7 @@ from odradek.cli.topic.arguments import described_topics, refused, results, unre
 from odradek.cli.topic.create import count
 from odradek.cli.topic.protection import add_force_argument, check_alteration
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.services.stateful_readers import growth_warnings
+from odradek.services.stateful_readers import growth_warnings
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -10,8 +10,8 @@ from odradek.cli.common.cluster_command import Report, add_cluster_arguments, ad
 from odradek.cli.output.table import TABLE, terminal_width
 from odradek.client.admin.cluster_view import ClusterView
 from odradek.client.connection.core.cluster import NO_LEADER, TopicDescription
-from odradek.client.display.platform_topics import has_state_suffix, is_platform_topic
 from odradek.client.errors import ClientError
+from odradek.toolkit.display.platform_topics import has_state_suffix, is_platform_topic
 
 _COLUMNS: Final = ("topic", "partitions", "replicas", "out_of_sync", "leaderless")
 

@@ -9,8 +9,8 @@ from typing import Final
 
 from odradek.cli.problems import CommandFailed
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.services.core.usage import LIFETIME_SETTINGS, Role, Usage, Use
 from odradek.security.acl import ResourceKind
+from odradek.services.core.usage import LIFETIME_SETTINGS, Role, Usage, Use
 from odradek.web.clients.usage import SETTING_BY_SERVICE, usage_before_change
 from odradek.web.service_topics import add_guesses, alteration_problem
 

@@ -11,8 +11,8 @@ from odradek.cli.topic.arguments import refused, results
 from odradek.cli.topic.protection import add_force_argument, check_removal
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.consumer.core.fetch_calls import IsolationLevel
-from odradek.client.selection.offset_finder import OffsetFinder
-from odradek.client.selection.position import BEGINNING, END
+from odradek.toolkit.selection.offset_finder import OffsetFinder
+from odradek.toolkit.selection.position import BEGINNING, END
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -16,10 +16,10 @@ from odradek.cli.common.one_of import OneOf
 from odradek.cli.output.table import JSON, json_lines, lines_of
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.tracing.calls import POLL_INTERVAL_S
-from odradek.client.tracing.replicas import ReplicaState, ReplicaWatch
-from odradek.client.tracing.requests import RequestTrace, Sample, sender_of
 from odradek.protocol.tracing import KINDS, PARTITIONS_MAX
+from odradek.toolkit.tracing.calls import POLL_INTERVAL_S
+from odradek.toolkit.tracing.replicas import ReplicaState, ReplicaWatch
+from odradek.toolkit.tracing.requests import RequestTrace, Sample, sender_of
 
 _COLUMNS: Final = ("partition", "broker_id", "role", "in_sync", "leader_epoch", "high_watermark", "log_end_offset")
 _CLEAR: Final = "\x1b[2J\x1b[H"

@@ -22,7 +22,6 @@ from odradek.base.backoff import Backoff
 from odradek.changes.copy_status import JobKind, JobState, JobStatus
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
-from odradek.client.history.source_topics import SourceTopics, next_offset_of, record_lists
 from odradek.connect.copying.comparison import Comparison
 from odradek.connect.copying.copies import CheckTimes, Copies, NewSession, SinkMemory
 from odradek.connect.copying.job import Job
@@ -33,6 +32,7 @@ from odradek.connect.copying.stored_entries import StoredCheck, StoredEntries
 from odradek.connect.copying.table_copy import TableCopy
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.row_target import RowTarget
+from odradek.services.upstream.source_topics import SourceTopics, next_offset_of, record_lists
 
 # The time between two quick checks of a copy that was written in between, and of any other.
 QUICK_INTERVAL_S: Final = 9.0

@@ -10,7 +10,6 @@ from typing import Any, Final, NamedTuple
 from odradek.changes.rows import Table
 from odradek.changes.view_status import VIEW_REMEDY
 from odradek.client import Admin
-from odradek.client.history.source_topics import SourceTopics
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.copying.background_checks import TABLES_PER_MINUTE
 from odradek.connect.copying.copies import TAKE_OVER_REMEDY, conflict
@@ -22,6 +21,7 @@ from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.prerequisites import Obstacle, UnmetPrerequisite
 from odradek.connect.plugin.row_target import RowTarget
 from odradek.connect.plugin.settings import settings_from
+from odradek.services.upstream.source_topics import SourceTopics
 
 _CONNECTION_REMEDY: Final = "Check the address and the credentials, and that the Connect worker can reach the target"
 _SOURCE_REMEDY: Final = "Run DESCRIBE SOURCE"

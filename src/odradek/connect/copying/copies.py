@@ -18,7 +18,6 @@ from odradek.changes.database_identity import may_be_same_database
 from odradek.changes.rows import TableName
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.history.core.divergence import LogDiverged
-from odradek.client.history.source_topics import SourceTopics
 from odradek.client.runtime.loop_time import monotonic_ms
 from odradek.connect.copying.links import links_of
 from odradek.connect.copying.recent_rows import RecentRows
@@ -32,6 +31,7 @@ from odradek.connect.copying.withheld import WithheldKeys
 from odradek.connect.core.copy_settings import CopySettings
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.row_target import CannotAlter, RowTarget, StoredCopy, TableFailed
+from odradek.services.upstream.source_topics import SourceTopics
 
 log = logging.getLogger("odradek.connect")
 

@@ -14,12 +14,12 @@ from odradek.base.identifiers import TopicPartition
 from odradek.changes.commits.commit_order import Mark, Offsets
 from odradek.changes.commits.restarts import BACKLOG_OFFSETS, Restarts, skips_backlog, unread_count
 from odradek.changes.commits.sequencer import CLOCK_SKEW_MS
-from odradek.client.history.ordered_topics import OrderedTopics
-from odradek.client.history.source_topics import Listing, SourceTopics
-from odradek.client.history.transaction_records import ValueDecoder
 from odradek.serde.errors import RegistryError
 from odradek.serde.reader import RecordReader
 from odradek.serde.registry_client import RegistryClient
+from odradek.services.upstream.ordered_topics import OrderedTopics
+from odradek.services.upstream.source_topics import Listing, SourceTopics
+from odradek.services.upstream.transaction_records import ValueDecoder
 
 
 @final

@@ -18,12 +18,12 @@ from odradek.changes.readability import Reader, TableReport, decide, source_repo
 from odradek.changes.view_description import ViewDescription
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.offset_calls import Committed
-from odradek.client.history.source_topics import SourceTopics, next_offset_of
-from odradek.client.history.source_watch import complete_ms_for_ordering, on_present_clock
-from odradek.client.history.view_descriptions import description_group, read_view_description
-from odradek.client.history.view_heartbeats import ViewHeartbeat, heartbeat_in, view_heartbeat_group
 from odradek.connect.copying.relations import view_complete_ms, view_problem
 from odradek.connect.tasks.rest import KnownCatalog, SinkInput
+from odradek.services.upstream.source_topics import SourceTopics, next_offset_of
+from odradek.services.upstream.source_watch import complete_ms_for_ordering, on_present_clock
+from odradek.services.upstream.view_descriptions import description_group, read_view_description
+from odradek.services.upstream.view_heartbeats import ViewHeartbeat, heartbeat_in, view_heartbeat_group
 
 # The interval for reading the topics' metadata and the views' heartbeats, as in a sink's own rounds.
 DESCRIPTION_INTERVAL_S: Final = 2.0

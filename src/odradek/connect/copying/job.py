@@ -17,7 +17,6 @@ from msgspec.structs import replace
 from odradek.base.identifiers import TopicPartition
 from odradek.changes.copy_status import JobKind, JobState, JobStatus, TableComparison
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
-from odradek.client.history.source_topics import SourceTopics, has_gaps, next_offset_of, record_lists
 from odradek.connect.copying.comparison import Comparison
 from odradek.connect.copying.copies import Copies, SinkMemory
 from odradek.connect.copying.links import waiting_for
@@ -27,6 +26,7 @@ from odradek.connect.copying.spellings import Spellings
 from odradek.connect.copying.table_copy import TableCopy
 from odradek.connect.copying.withheld import WithheldKeys
 from odradek.connect.plugin.row_target import RowTarget
+from odradek.services.upstream.source_topics import SourceTopics, has_gaps, next_offset_of, record_lists
 
 Rows = TypeVar("Rows")
 

@@ -10,8 +10,8 @@ from odradek.client.consumer.core.reading_plan import OffsetRange
 from odradek.client.consumer.partition_reader import ReadBatches
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.history.core.position import LogPosition
-from odradek.client.history.source_topics import SourceTopics, next_offset_of
 from odradek.records.batch import iterate_batches
+from odradek.services.upstream.source_topics import SourceTopics, next_offset_of
 
 # A list of records becomes one batch of the target.
 BATCH_RECORDS: Final = 10_000

@@ -23,10 +23,6 @@ from odradek.changes.rows import TableName
 from odradek.changes.view_description import ViewDescription
 from odradek.changes.view_status import ViewCondition, view_warning
 from odradek.client.admin.admin_client import wall_clock_ms
-from odradek.client.history.source_topics import SourceTopics, next_offset_of
-from odradek.client.history.source_watch import complete_ms_for_ordering, on_present_clock
-from odradek.client.history.view_descriptions import read_view_description
-from odradek.client.history.view_heartbeats import ViewHeartbeat, read_view_heartbeat
 from odradek.connect.copying.decoding import Decoder
 from odradek.connect.copying.shapes import Shape
 from odradek.connect.copying.table_events import EventDecoder, table_shape
@@ -35,6 +31,10 @@ from odradek.connect.core.copy_settings import STATE_TABLE, CopySettings
 from odradek.connect.tasks.rest import KnownCatalog
 from odradek.serde.errors import SerdeError
 from odradek.serde.registry_client import RegistryClient
+from odradek.services.upstream.source_topics import SourceTopics, next_offset_of
+from odradek.services.upstream.source_watch import complete_ms_for_ordering, on_present_clock
+from odradek.services.upstream.view_descriptions import read_view_description
+from odradek.services.upstream.view_heartbeats import ViewHeartbeat, read_view_heartbeat
 
 _HEARTBEAT_INTERVAL_S: Final = 2.0
 _MOVES_MAX: Final = 16

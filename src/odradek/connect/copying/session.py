@@ -17,9 +17,7 @@ from odradek.base.clock_steps import CLOCK_STEPS
 from odradek.changes.commits.commit_order import Mark, Offsets
 from odradek.changes.copy_status import CopyPhase, JobKind, JobState, JobStatus, TableCopyStatus
 from odradek.client.admin.admin_client import AdminClient, wall_clock_ms
-from odradek.client.history.completeness import TableTopic
 from odradek.client.history.core.divergence import LogDiverged
-from odradek.client.history.source_topics import Listing, SourceTopics, has_gaps
 from odradek.client.runtime.loop_time import monotonic_ms
 from odradek.connect.copying.background_checks import BackgroundChecks
 from odradek.connect.copying.copies import Copies, NewSession, SinkMemory
@@ -34,6 +32,8 @@ from odradek.connect.core.copy_settings import CopySettings
 from odradek.connect.plugin.row_target import RowTarget
 from odradek.connect.tasks.rest import Rested, SinkInput
 from odradek.serde.registry_client import RegistryClient
+from odradek.services.upstream.completeness import TableTopic
+from odradek.services.upstream.source_topics import Listing, SourceTopics, has_gaps
 
 # A first copy with a longer backlog is loaded in several transactions, so that it can resume and delays no other table.
 JOINING_OFFSETS_MAX: Final = 50_000

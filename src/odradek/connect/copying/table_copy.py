@@ -13,7 +13,6 @@ from odradek.changes.copy_status import CopyPhase
 from odradek.changes.rows import Key, Table
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.history.core.position import LogPosition
-from odradek.client.history.source_topics import record_lists
 from odradek.client.runtime.loop_time import monotonic_ms
 from odradek.connect.copying.comparison import canonical, with_parsed_json
 from odradek.connect.copying.decoding import Change, Decoder, batch_of, hashable_key
@@ -26,6 +25,7 @@ from odradek.connect.copying.state import CopyState
 from odradek.connect.copying.uncommitted import UncommittedChanges
 from odradek.connect.copying.withheld import EXTRA_ROW_PREFIX, Withheld, WithheldKeys
 from odradek.connect.plugin.row_target import LateRejection, RowTarget
+from odradek.services.upstream.source_topics import record_lists
 
 LOST_RECORDS: Final = "records of its topic were deleted before the sink had read them, so rows may be missing or outdated"
 _RETRY_MS: Final = Backoff(2_000, 30_000)

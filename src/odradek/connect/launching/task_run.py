@@ -14,8 +14,6 @@ from odradek.changes.copy_config import COPY_ID
 from odradek.client import Admin
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.errors import Fenced
-from odradek.client.history.fencing import is_fenced_by_restore
-from odradek.client.history.source_groups.writer import GroupWriter
 from odradek.connect.cdc.common.record_format import CdcSource
 from odradek.connect.cdc.common.transactions import transaction_topic
 from odradek.connect.cdc.repair.progress import Progress
@@ -45,6 +43,8 @@ from odradek.connect.tasks.source_task import Companion, SourceTask
 from odradek.connect.tasks.source_writing import Places, RepeatingWriting, SourceWriting
 from odradek.connect.tasks.topic_creation import TopicCreation, TopicRules
 from odradek.security.acl import AclOperation
+from odradek.services.fencing import is_fenced_by_restore
+from odradek.services.upstream.source_groups.writer import GroupWriter
 
 log = logging.getLogger("odradek.connect")
 

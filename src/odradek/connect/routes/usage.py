@@ -12,7 +12,6 @@ from starlette.requests import Request
 
 from odradek.base.errors import SettingError
 from odradek.base.java.regex import compile_pattern
-from odradek.client.services.core.usage import COMPACTED, USAGE_PATH, Role, Use
 from odradek.connect.access.rights import READ, WRITE
 from odradek.connect.core.configs import Config
 from odradek.connect.core.connector_settings import LETTERS_TOPIC
@@ -21,6 +20,7 @@ from odradek.connect.routes.route import Endpoint
 from odradek.connect.store.own_offsets import OWN_TOPIC
 from odradek.connect.worker.connectors import Connectors
 from odradek.security.acl import ResourceKind
+from odradek.services.core.usage import COMPACTED, USAGE_PATH, Role, Use
 from odradek.web.access.caller import Need
 from odradek.web.host import caller_of
 from odradek.web.usage import member_use, owned_use, state_use, usage_response

@@ -22,13 +22,13 @@ from odradek.client.history.checking import check_positions
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.history.core.position import LogPosition
 from odradek.client.producer.producer import Producer
-from odradek.client.services.state_topics import compact_often
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.core.configs import Written
 from odradek.connect.core.source_offsets import Fields, SourceOffsets
 from odradek.connect.core.worker_settings import WorkerSettings
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.store.errors import StoreFailed
+from odradek.services.state_topics import compact_often
 
 log = logging.getLogger("odradek.connect")
 

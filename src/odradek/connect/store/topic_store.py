@@ -19,11 +19,11 @@ from odradek.client.consumer.consumer import Consumer
 from odradek.client.errors import ClientError
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.producer.producer import Producer
-from odradek.client.services.state_topics import READING, WRITING, StateTopics, TopicPlan, compact_often, prepared
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.core.configs import Written
 from odradek.connect.store.errors import StoreFailed
 from odradek.connect.store.state import Kind, State
+from odradek.services.state_topics import READING, WRITING, StateTopics, TopicPlan, compact_often, prepared
 
 log = logging.getLogger("odradek.connect")
 

@@ -14,9 +14,9 @@ from typing import Final, final
 from odradek.client import Admin, ClientError, ConsumerRecord, OffsetAndMetadata, TopicPartition
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.history.consumer_history import ConsumerHistory
-from odradek.client.history.core.completeness import Cause
-from odradek.client.history.table_watch import TableWatch
 from odradek.connect.data.target_differences import Difference
+from odradek.services.core.completeness import Cause
+from odradek.services.upstream.table_watch import TableWatch
 
 log = logging.getLogger("odradek.connect")
 

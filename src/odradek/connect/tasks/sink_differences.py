@@ -13,11 +13,11 @@ from contextlib import suppress
 from typing import Final, final
 
 from odradek.client import ConsumerRecord, OffsetAndMetadata, TopicPartition
-from odradek.client.history.core.offset_values import value_name
 from odradek.connect.core.sink_partitions import COMMITTED, committed_partitions, partition_key
 from odradek.connect.data.target_differences import Difference
 from odradek.connect.store.errors import StoreFailed
 from odradek.connect.tasks.host import Host, TaskPlan
+from odradek.services.core.offset_values import value_name
 
 log = logging.getLogger("odradek.connect")
 

@@ -15,8 +15,8 @@ from odradek.base.clock_steps import CLOCK_STEPS
 from odradek.changes.view_status import view_warning
 from odradek.client import Admin, ClientError, TopicPartition
 from odradek.client.admin.admin_client import AdminClient, wall_clock_ms
-from odradek.client.history.source_watch import SourceWatch
-from odradek.client.history.view_heartbeats import ViewHeartbeat, read_view_heartbeat
+from odradek.services.upstream.source_watch import SourceWatch
+from odradek.services.upstream.view_heartbeats import ViewHeartbeat, read_view_heartbeat
 
 INTERVAL_S: Final = 5.0
 # A task with many topics checks each less often, so that its rate of requests is bounded.

@@ -29,7 +29,6 @@ from odradek.client.consumer.newest_records import newest_records
 from odradek.client.errors import ClientError
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.history.core.position import LogPosition
-from odradek.client.services.cluster_role import is_lossless_between
 from odradek.config.client.consumer_settings import FETCH_MAX_WAIT_MS
 from odradek.connect.core.connector_settings import SinkSettings
 from odradek.connect.core.error_handling import FILTERED, Failure, Stage
@@ -51,6 +50,7 @@ from odradek.connect.tasks.sink_inputs import SinkInputs
 from odradek.connect.tasks.sink_substitutes import SinkSubstitutes
 from odradek.connect.tasks.stall import Stall
 from odradek.security.acl import AclOperation
+from odradek.services.cluster_role import is_lossless_between
 
 log = logging.getLogger("odradek.connect")
 

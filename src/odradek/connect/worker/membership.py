@@ -16,8 +16,6 @@ from typing import Final, Protocol, final
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import StartRefused
 from odradek.client.errors import ClientError, Refused
-from odradek.client.services.group_access import GroupAccess
-from odradek.client.services.group_membership import FORGOTTEN, GroupTerms, ServiceMember
 from odradek.connect.core.configs import Configs, TaskId
 from odradek.connect.core.group_messages import PROTOCOL, PROTOCOL_TYPE, Assignment, Claim
 from odradek.connect.core.reconciling import configured
@@ -25,6 +23,8 @@ from odradek.connect.core.task_assignor import Sharing
 from odradek.connect.core.worker_settings import WorkerSettings
 from odradek.connect.store.errors import StoreFailed
 from odradek.protocol.messages.join_group import JoinGroupResponse
+from odradek.services.group_access import GroupAccess
+from odradek.services.group_membership import FORGOTTEN, GroupTerms, ServiceMember
 
 log = logging.getLogger("odradek.connect")
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
-from odradek.client.services.core.progress import STALL_S, PartPositions
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.launching.task_thread import TaskThread
+from odradek.services.core.progress import STALL_S, PartPositions
 
 SILENT_S: Final = 45.0
 _ACCESS_PREFIXES: Final = ("bootstrap.", "security.", "sasl.", "ssl.")

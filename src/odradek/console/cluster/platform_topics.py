@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from odradek.client.display.platform_topics import is_platform_topic
 from odradek.health.sample import Sample
+from odradek.toolkit.display.platform_topics import is_platform_topic
 
 
 def platform_topics(sample: Sample) -> set[str]:

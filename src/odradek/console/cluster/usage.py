@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection
 
-from odradek.client.services.core.usage import USAGE_PATH, Usage, Use, parse_uses
 from odradek.console.cluster.access import Access
 from odradek.console.errors import Failure
+from odradek.services.core.usage import USAGE_PATH, Usage, Use, parse_uses
 from odradek.web.service_topics import add_guesses
 
 

@@ -9,8 +9,8 @@ from odradek.client import AdminClient
 from odradek.client.connection.core.cluster import TopicDescription
 from odradek.client.dead_letters.core.letter import DeadLetter, Owner, OwnerKind
 from odradek.client.dead_letters.core.queue import LetterPage, Queue
-from odradek.client.dead_letters.reading import open_ranges, read_pages, stored_ranges
-from odradek.client.dead_letters.resolution import read_queue
+from odradek.toolkit.dead_letters.reading import open_ranges, read_pages, stored_ranges
+from odradek.toolkit.dead_letters.resolution import read_queue
 
 LETTERS_MAX: Final = 200
 LETTER_BYTES_MAX: Final = 16 << 20

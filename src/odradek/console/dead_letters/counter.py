@@ -13,7 +13,7 @@ from odradek.client.consumer.core.reading_plan import OffsetRange
 from odradek.client.dead_letters.core.letter import Owner
 from odradek.client.dead_letters.core.queue import LetterPage, Queue
 from odradek.client.dead_letters.core.summary import ErrorCount, Summary
-from odradek.client.dead_letters.reading import Ranges, open_ranges, read_pages, stored_ranges
+from odradek.toolkit.dead_letters.reading import Ranges, open_ranges, read_pages, stored_ranges
 
 QUEUES_MAX: Final = 200
 # A page waits this long for the total, and then shows the count so far.

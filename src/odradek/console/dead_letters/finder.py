@@ -12,11 +12,11 @@ from odradek.client.connection.core.cluster import TopicDescription
 from odradek.client.consumer.core.reading_plan import OffsetRange
 from odradek.client.dead_letters.core.letter import Owner, OwnerKind
 from odradek.client.dead_letters.core.queue import Queue
-from odradek.client.dead_letters.discovery import likely_topics, newest_ranges, readable_topics
-from odradek.client.dead_letters.reading import read_pages, stored_ranges
-from odradek.client.dead_letters.resolution import read_queue, state_group
 from odradek.console.dead_letters.counter import QueueCounter
 from odradek.health.sample import Sample
+from odradek.toolkit.dead_letters.discovery import likely_topics, newest_ranges, readable_topics
+from odradek.toolkit.dead_letters.reading import read_pages, stored_ranges
+from odradek.toolkit.dead_letters.resolution import read_queue, state_group
 
 TOPICS_MAX: Final = 50
 OWNERS_PER_TOPIC_MAX: Final = 1_000

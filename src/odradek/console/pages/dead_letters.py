@@ -14,8 +14,6 @@ from odradek.base.errors import ExplainedError
 from odradek.client import ClientError, ConsumerRecord, TopicPartition
 from odradek.client.dead_letters.core.letter import DeadLetter
 from odradek.client.dead_letters.core.retry_route import GroupTopics, RetryRoute
-from odradek.client.dead_letters.resending import Resender, reject_followed_tables
-from odradek.client.dead_letters.resolution import read_queue, state_group, store_queue
 from odradek.client.dead_letters.retention import read_expiry
 from odradek.console.dead_letters.backlog import LETTER_BYTES_MAX, Backlog, read_backlog
 from odradek.console.dead_letters.counter import COUNT_WAIT_S
@@ -27,6 +25,8 @@ from odradek.console.redaction import redacted_value
 from odradek.console.view.formats import counted
 from odradek.health.group_names import group_label
 from odradek.health.sample import Sample
+from odradek.toolkit.dead_letters.resending import Resender, reject_followed_tables
+from odradek.toolkit.dead_letters.resolution import read_queue, state_group, store_queue
 
 routes: Final = Routes()
 

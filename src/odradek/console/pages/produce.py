@@ -14,9 +14,6 @@ from starlette.responses import Response
 
 from odradek.base.errors import OdradekError
 from odradek.client import BufferFull, ClientError, ConsumerRecord, Delivery, Header, RecordMetadata
-from odradek.client.display.record_json import RAW_HEADERS, header_pairs, printed_bytes, text_of
-from odradek.client.display.shown_data import Decoded, compact_json
-from odradek.client.files.csv_rows import CsvOptions
 from odradek.config.redaction import HIDDEN
 from odradek.console.errors import Failure
 from odradek.console.http.page import Change, Page, Routes, option
@@ -29,6 +26,9 @@ from odradek.console.redaction import is_redacted
 from odradek.console.view.formats import counted
 from odradek.serde import RegistryError, SerdeError
 from odradek.serde.frame import without_schema_header
+from odradek.toolkit.display.record_json import RAW_HEADERS, header_pairs, printed_bytes, text_of
+from odradek.toolkit.display.shown_data import Decoded, compact_json
+from odradek.toolkit.files.csv_rows import CsvOptions
 from odradek.values.primitives import BINARY_PRIMITIVES
 
 routes: Final = Routes()

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from odradek.client.display.platform_topics import has_state_suffix, is_platform_topic
 from odradek.console.charts.column_types import is_number_type, is_time_type
 from odradek.console.cluster.services import Service
 from odradek.sql.language.dialect import DIALECT_SETTING, Dialect
+from odradek.toolkit.display.platform_topics import has_state_suffix, is_platform_topic
 
 _DIALECT_NAMES: Final = {"standard": "Standard (PostgreSQL)", "ksqldb": "ksqlDB"}
 _TYPE_NAMES: Final = {"DECFLOAT": "NUMERIC", "TIME_US": "TIME", "TIMESTAMP_US": "TIMESTAMP", "TIMESTAMP_TZ": "TIMESTAMPTZ"}

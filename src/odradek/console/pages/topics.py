@@ -14,8 +14,6 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
 from odradek.client import BrokerError, NewTopic, TopicPartition
 from odradek.client.connection.core.cluster import NO_LEADER, TopicDescription
-from odradek.client.services.core.usage import LIFETIME_SETTINGS
-from odradek.client.tracing.calls import TopicBrokers
 from odradek.config.topic.settings import KEY_SCHEMA_VALIDATION, VALUE_SCHEMA_VALIDATION
 from odradek.config.topic.table import TOPIC_SETTINGS
 from odradek.console.cluster.platform_topics import platform_topics
@@ -26,6 +24,8 @@ from odradek.console.view.charts import line_chart
 from odradek.console.view.formats import counted
 from odradek.health.sample import optional
 from odradek.protocol.tracing import REJECTIONS_RESOURCE
+from odradek.services.core.usage import LIFETIME_SETTINGS
+from odradek.toolkit.tracing.calls import TopicBrokers
 from odradek.web.service_topics import alteration_problem
 
 routes: Final = Routes()

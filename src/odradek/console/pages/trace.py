@@ -11,13 +11,13 @@ from typing import Final, NamedTuple
 
 from starlette.responses import Response
 
-from odradek.client.tracing.calls import POLL_INTERVAL_S
-from odradek.client.tracing.replicas import ReplicaState, ReplicaWatch
-from odradek.client.tracing.requests import RequestTrace, Sample, sender_of
 from odradek.console.http.page import Page, Routes, option
 from odradek.console.http.streaming import Event
 from odradek.console.view.formats import counted
 from odradek.protocol.tracing import KINDS, PARTITIONS_MAX, SAMPLES_PER_SECOND
+from odradek.toolkit.tracing.calls import POLL_INTERVAL_S
+from odradek.toolkit.tracing.replicas import ReplicaState, ReplicaWatch
+from odradek.toolkit.tracing.requests import RequestTrace, Sample, sender_of
 
 routes: Final = Routes()
 

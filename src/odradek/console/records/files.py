@@ -9,12 +9,12 @@ from typing import Final, NamedTuple
 
 from odradek.base.errors import InvalidInput
 from odradek.client import ConsumerRecord, Header
-from odradek.client.display.record_json import header_pairs, json_line, text_of
-from odradek.client.display.shown_data import compact_json
-from odradek.client.files.csv_rows import CsvOptions
-from odradek.client.files.record_input import field_of, records_in
 from odradek.console.errors import Failure
 from odradek.console.view.formats import iso_time
+from odradek.toolkit.display.record_json import header_pairs, json_line, text_of
+from odradek.toolkit.display.shown_data import compact_json
+from odradek.toolkit.files.csv_rows import CsvOptions
+from odradek.toolkit.files.record_input import field_of, records_in
 
 CSV_HEADER: Final = b"partition,offset,timestamp,key,value,headers\r\n"
 # The keys are the formats of `odradek produce`.

@@ -16,14 +16,14 @@ from typing import Final, final
 from odradek.client import ConsumerRecord, TopicPartition
 from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader, ReadBatches
-from odradek.client.selection.offset_finder import OffsetFinder
-from odradek.client.selection.position import BEGINNING, END, Position
 from odradek.console.cluster.access import READ_TIMEOUT_S, Access
 from odradek.console.errors import Failure
 from odradek.console.records.scan import Scan
 from odradek.console.records.search import Search, filter_of
 from odradek.console.records.values import Decoder, Row
 from odradek.console.redaction import redacted_header, redacted_value
+from odradek.toolkit.selection.offset_finder import OffsetFinder
+from odradek.toolkit.selection.position import BEGINNING, END, Position
 
 FETCH_BYTES_MAX: Final = 1 << 20
 # A small window is usually in one or two batches, and a broker always returns the first batch whole.

@@ -7,11 +7,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final, final
 
-from odradek.client.selection.position import Position
-from odradek.client.selection.record_filter import RecordFilter
-from odradek.client.selection.text_search import contains, has_header, key_is
 from odradek.console.errors import Failure
 from odradek.console.http.fields import INT64_MAX, Fields
+from odradek.toolkit.selection.position import Position
+from odradek.toolkit.selection.record_filter import RecordFilter
+from odradek.toolkit.selection.text_search import contains, has_header, key_is
 
 STARTS: Final = {"newest": "Newest", "oldest": "Oldest", "offset": "Offset", "time": "Time (UTC)"}
 MODES: Final = {"text": "Contains", "key": "Key is", "header": "Header", "sql": "SQL"}

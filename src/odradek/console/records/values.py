@@ -12,11 +12,11 @@ from odradek.base import long_numbers
 from odradek.base.errors import OdradekError
 from odradek.changes.envelopes import DELETE, MESSAGE, TRUNCATE, operation_of
 from odradek.client import ConsumerRecord
-from odradek.client.display.shown_data import Decoded, compact_json
 from odradek.console.view.highlighting import hex_dump
 from odradek.serde import RegistryClient
 from odradek.serde.frame import read_frame
 from odradek.serde.value_decoding import SchemaDecoder
+from odradek.toolkit.display.shown_data import Decoded, compact_json
 from odradek.values.binary_numbers import float_in, integer_in
 
 PREVIEW_CHARACTERS: Final = 240

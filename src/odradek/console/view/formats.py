@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from typing import Final
 
 from odradek.base.name_lists import counted as counted
-from odradek.client.display.shown_data import compact_json
+from odradek.toolkit.display.shown_data import compact_json
 
 MISSING: Final = "–"
 # Control characters and bidirectional overrides, which could hide or reorder the text around them.

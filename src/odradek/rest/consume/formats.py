@@ -12,8 +12,6 @@ import msgspec
 
 from odradek.base.dependency_errors import dependency_failure
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
-from odradek.client.display.record_json import json_line
-from odradek.client.display.shown_data import Decoded, compact_json
 from odradek.rest.errors import DESERIALIZATION_FAILED, RestError
 from odradek.rest.schemas import SCHEMA_TYPES, Schemas
 from odradek.schema.parsed_schema import SchemaType
@@ -22,6 +20,8 @@ from odradek.serde.formats.codec import Codec, Decoding
 from odradek.serde.frame import find_frame, without_schema_header
 from odradek.serde.reader import RecordReader
 from odradek.serde.registry_client import RegistryClient
+from odradek.toolkit.display.record_json import json_line
+from odradek.toolkit.display.shown_data import Decoded, compact_json
 from odradek.values.text import DISPLAY
 
 UNKNOWN_IDS_MAX: Final = 10_000

@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import Final
 
 from odradek.base.errors import ExplainedError, UsageError
-from odradek.client.files.text_file import read_text
 from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.registered_schema import Schema, SchemaReference
 from odradek.serde.subjects.versions import LATEST
+from odradek.toolkit.files.text_file import read_text
 
 TYPE_BY_ENDING: Final = {".avsc": SchemaType.AVRO, ".json": SchemaType.JSON, ".proto": SchemaType.PROTOBUF}
 ENDING_BY_TYPE: Final = {kind: ending for ending, kind in TYPE_BY_ENDING.items()}

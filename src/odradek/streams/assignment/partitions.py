@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 
 from odradek.base.errors import OdradekError
 from odradek.base.identifiers import TopicPartition
-from odradek.client.history.core.offset_values import is_position_topic
+from odradek.services.core.offset_values import is_position_topic
 from odradek.streams.assignment.task_id import TaskId
 
 

@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from odradek.client.history.core.offset_values import is_position_topic
+from odradek.services.core.offset_values import is_position_topic
 from odradek.streams.assignment.partitions import AssignmentError, InternalTopic
 
 _GENERATED = r"(?:KSTREAM|KTABLE|COGROUPKSTREAM)-[A-Z-]+-[0-9]{10}[a-zA-Z-]*|.+-STATE-STORE-[0-9]{10}-changelog"

@@ -8,7 +8,7 @@ from functools import cached_property
 from typing import Final
 
 from odradek.base.identifiers import TopicPartition
-from odradek.client.history.core.offset_values import is_position_topic, value_name
+from odradek.services.core.offset_values import is_position_topic, value_name
 from odradek.streams.edits.manifest import Manifest, Recorded, manifest_key, read_manifests
 from odradek.streams.stores.signatures import signature_name
 from odradek.streams.topology.nodes import SourceNode

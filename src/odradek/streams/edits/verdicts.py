@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import Final, final
 
 from odradek.base.identifiers import TopicPartition
-from odradek.client.history.core.offset_values import value_name
+from odradek.services.core.offset_values import value_name
 from odradek.streams.edits.comparison import function_edits, incompatibilities, restoration_reason
 from odradek.streams.edits.deployed import LOST_INPUT, UNLOGGED_PARTITIONS, Deployed
 from odradek.streams.edits.holders import IN_MEMORY, Holder, list_holders, short_checksum

@@ -21,9 +21,9 @@ import msgspec
 from starlette.requests import Request
 
 from odradek.base.errors import StartRefused
-from odradek.client.services.health import ServiceHealth
 from odradek.net.loopback import is_loopback
 from odradek.net.renewing_tls import trusting_context
+from odradek.services.health import ServiceHealth
 from odradek.streams.assignment.task_id import HostInfo, parse_host
 from odradek.streams.query import metrics
 from odradek.streams.query.http_format import page_json, parse_query

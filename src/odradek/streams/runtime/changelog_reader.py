@@ -31,9 +31,9 @@ from odradek.client import (
     TopicPartition,
 )
 from odradek.client.history.checking import check_positions
-from odradek.client.history.completeness import TableTopic
-from odradek.client.history.core.completeness import ReadProgress
 from odradek.client.history.core.divergence import LogDiverged
+from odradek.services.core.completeness import ReadProgress
+from odradek.services.upstream.completeness import TableTopic
 from odradek.streams.errors import FatalError
 from odradek.streams.runtime.input_queues import by_partition
 from odradek.streams.runtime.offset_metadata import changelog_end_name, decode_offset_metadata

@@ -9,7 +9,7 @@ from typing import Final, final
 from odradek.client import AdminClient, CommitFailed, OffsetAndMetadata, OperationTimedOut, TopicPartition, partition_of_key
 from odradek.client.admin.any_type import describe_groups
 from odradek.client.admin.core.offset_calls import Committed
-from odradek.client.history.core.offset_values import value_name
+from odradek.services.core.offset_values import value_name
 from odradek.streams.assignment.partitions import AssignmentError, SubtopologyTopics
 from odradek.streams.assignment.topology_change import Incompatibility, IncompatibleTopology, unused_topics
 from odradek.streams.edits.deployed import LOST_INPUT, Deployed

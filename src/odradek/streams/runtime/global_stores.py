@@ -7,8 +7,8 @@ from contextlib import suppress
 from typing import Final, final
 
 from odradek.client import AdminClient, ClientError, OffsetAndMetadata, TopicPartition
-from odradek.client.history.core.completeness import Cause
-from odradek.client.history.table_watch import TableWatch
+from odradek.services.core.completeness import Cause
+from odradek.services.upstream.table_watch import TableWatch
 from odradek.streams.assignment.partitions import MissingSourceTopics
 from odradek.streams.runtime.changelog_reader import ChangelogReader, Replica
 from odradek.streams.runtime.task_factory import TaskFactory

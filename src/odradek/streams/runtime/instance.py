@@ -20,7 +20,7 @@ from typing import Any, Final, Self, TypeVar, final
 
 from odradek.base.errors import Misuse
 from odradek.client import Admin, TopicPartition
-from odradek.client.services.core.progress import PartPositions
+from odradek.services.core.progress import PartPositions
 from odradek.streams.assignment.task_id import HostInfo
 from odradek.streams.assignment.user_data import PartitionsByHost
 from odradek.streams.runtime.clients import Clients, Environment

@@ -11,7 +11,7 @@ from typing import Final, final
 from odradek.base.error_codes import ErrorCode
 from odradek.client import AdminClient, BrokerError, NewTopic, OperationTimedOut, TopicPartition
 from odradek.client.admin.core.offset_calls import Committed
-from odradek.client.history.core.offset_values import is_position_topic
+from odradek.services.core.offset_values import is_position_topic
 from odradek.streams.assignment.partitions import (
     AssignmentError,
     InternalTopic,

@@ -9,11 +9,11 @@ from collections.abc import Mapping
 from typing import Final
 
 from odradek.client import OffsetAndMetadata
-from odradek.client.history.core.offset_values import HEAD, VERSION, decode_values
-from odradek.client.history.core.offset_values import UNKNOWN_TIME as UNKNOWN_TIME
-from odradek.client.history.table_watch import CAUGHT_UP
 from odradek.client.processing.core import finished_offsets
 from odradek.client.processing.core.finished_offsets import FinishedOffsets
+from odradek.services.core.offset_values import HEAD, VERSION, decode_values
+from odradek.services.core.offset_values import UNKNOWN_TIME as UNKNOWN_TIME
+from odradek.services.upstream.table_watch import CAUGHT_UP
 from odradek.streams.stores.signatures import GAP_PREFIX, MANIFEST_PREFIX, SIGNATURE_PREFIX
 
 CHANGELOG_END_PREFIX: Final = "end:"

@@ -21,8 +21,8 @@ from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.newest_records import newest_records
 from odradek.client.consumer.partition_reader import PartitionReader
 from odradek.client.errors import UnsupportedByBroker
-from odradek.client.history.core.offset_values import position_topic_name
 from odradek.records.record import Record
+from odradek.services.core.offset_values import position_topic_name
 from odradek.streams.runtime.saved_positions import SavedPositions
 
 TIMEOUT_S: Final = 30.0

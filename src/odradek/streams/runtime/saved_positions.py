@@ -17,7 +17,7 @@ from typing import Final
 import msgspec
 
 from odradek.client import OffsetAndMetadata, TopicPartition
-from odradek.client.history.core.offset_values import UNVERIFIED_COPY
+from odradek.services.core.offset_values import UNVERIFIED_COPY
 from odradek.streams.errors import FatalError, PositionLost
 from odradek.streams.runtime.offset_metadata import CHANGELOG_END_PREFIX, changelog_end_name, decode_offset_metadata
 

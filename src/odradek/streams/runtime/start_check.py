@@ -14,7 +14,7 @@ from typing import NamedTuple, final
 
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
 from odradek.client import AdminClient, OffsetAndMetadata, TopicPartition
-from odradek.client.history.core.offset_values import is_position_topic
+from odradek.services.core.offset_values import is_position_topic
 from odradek.streams.assignment.partitions import SubtopologyTopics
 from odradek.streams.runtime.position_reader import TIMEOUT_S
 from odradek.streams.runtime.saved_positions import (

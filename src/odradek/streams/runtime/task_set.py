@@ -16,11 +16,11 @@ from typing import Final, final
 
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
 from odradek.client import ConsumerRecord, NoOffset, OffsetAndMetadata, TopicPartition
-from odradek.client.history.core.completeness import Cause
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.history.core.position import LogPosition
-from odradek.client.history.table_watch import TableWatch
 from odradek.config.group.offset_reset import duration_ms
+from odradek.services.core.completeness import Cause
+from odradek.services.upstream.table_watch import TableWatch
 from odradek.streams.assignment.partitions import AssignmentError
 from odradek.streams.assignment.task_id import TaskId
 from odradek.streams.assignment.topology_change import IncompatibleTopology

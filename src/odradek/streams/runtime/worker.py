@@ -20,9 +20,9 @@ from odradek.base.error_codes import ErrorCode
 from odradek.client import AdminClient, BrokerError, ClientError, CommitFailed, Fenced, OffsetAndMetadata, TopicPartition
 from odradek.client.connection.avoided_brokers import sharing_avoided_brokers
 from odradek.client.history.core.divergence import LogDiverged
-from odradek.client.history.table_watch import TableWatch
 from odradek.client.runtime.signals import first_of
-from odradek.client.services.core.progress import PartPositions
+from odradek.services.core.progress import PartPositions
+from odradek.services.upstream.table_watch import TableWatch
 from odradek.streams.assignment.task_id import TaskId
 from odradek.streams.backends.snapshots import Snapshots
 from odradek.streams.errors import FatalError

@@ -14,11 +14,11 @@ from urllib.parse import unquote, urlsplit
 
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.connection.core.address import parse_addresses
-from odradek.client.services.core.usage import USAGE_PATH, Usage, Use, parse_uses
 from odradek.config.client.context_settings import BOOTSTRAP_SERVERS, CONNECT_URL, REGISTRY_URL, SQL_URL
 from odradek.net.http_client import HttpClient
 from odradek.net.loopback import is_loopback
 from odradek.net.server_choice import choose_server
+from odradek.services.core.usage import USAGE_PATH, Usage, Use, parse_uses
 from odradek.web.access.access import basic_authorization
 from odradek.web.clients.context import DEFAULT_PORTS, ServiceContext
 

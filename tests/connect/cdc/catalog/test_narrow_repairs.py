@@ -8,7 +8,6 @@ from contextlib import closing
 import pytest
 
 from odradek.client import Admin
-from odradek.client.history.source_watch import SourceWatch
 from odradek.connect.cdc.common.incremental import Windows
 from odradek.connect.cdc.postgres.wal_stream import WalStream
 from odradek.connect.cdc.repair import job
@@ -17,6 +16,7 @@ from odradek.connect.cdc.repair.job import TableJob
 from odradek.connect.cdc.repair.missing_value_encoding import decoded_constant
 from odradek.connect.cdc.repair.row_keys import RowCounts
 from odradek.connect.tasks.conversion import SourceOutlet
+from odradek.services.upstream.source_watch import SourceWatch
 from tests.connect.cdc.catalog.test_large_values import published_rows
 from tests.connect.cdc.catalog.test_table_catalog import keyless
 from tests.connect.cdc.catalog.test_table_catalog import registry as registry

@@ -10,13 +10,13 @@ from odradek.changes.channels import REQUEST_KEY, barrier_topic
 from odradek.changes.database_identity import mysql_identity, postgresql_identity
 from odradek.client import Admin, blocking
 from odradek.client.admin.admin_client import wall_clock_ms
-from odradek.client.history.source_groups.offsets import heartbeat_group, read_heartbeats
-from odradek.client.history.source_watch import SourceWatch
 from odradek.connect.cdc.mysql.source import MySqlChanges
 from odradek.connect.cdc.postgres.source import PostgresChanges
 from odradek.connect.cdc.repair import progress
 from odradek.connect.cdc.repair.catalog_topic import CatalogTopic
 from odradek.connect.cdc.repair.watch import Watch
+from odradek.services.upstream.source_groups.offsets import heartbeat_group, read_heartbeats
+from odradek.services.upstream.source_watch import SourceWatch
 from tests.connect.cdc.catalog.test_table_catalog import registry as registry
 from tests.connect.cdc.catalog.test_table_catalog import shop as shop
 from tests.connect.cdc.catalog.test_table_catalog import worker as worker

@@ -14,12 +14,12 @@ import odradek.sql
 from odradek.changes.source_state import migration_reason, missing_table_reason
 from odradek.client import Admin, TopicPartition, blocking
 from odradek.client.consumer.partition_reader import PartitionReader
-from odradek.client.history import table_watch
-from odradek.client.history.source_groups import offsets as source_heartbeats
-from odradek.client.history.source_groups import writer
-from odradek.client.history.source_groups.offsets import read_reasons
 from odradek.connect.cdc.repair.job import TableJob
 from odradek.iceberg.topic_writer import TopicKeeping
+from odradek.services.upstream import table_watch
+from odradek.services.upstream.source_groups import offsets as source_heartbeats
+from odradek.services.upstream.source_groups import writer
+from odradek.services.upstream.source_groups.offsets import read_reasons
 from odradek.tables.catalog import catalog_properties
 from odradek.tables.iceberg_table import IcebergTable
 from tests.connect.cdc.repair.test_topic_repair import copies as copies

@@ -17,7 +17,7 @@ import httpx
 import psycopg
 
 from odradek.client import Admin, blocking
-from odradek.client.history.source_topics import SourceTopics, has_gaps
+from odradek.services.upstream.source_topics import SourceTopics, has_gaps
 from tests.connect.cdc.catalog.every_type import POSTGRES_SETUP
 from tests.connect.copies.statement.oracle import OWN_WRITES, Session
 from tests.connect.differential.servers import wait

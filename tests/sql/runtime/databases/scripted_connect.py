@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 from odradek.base.clock_steps import CLOCK_STEPS
 from odradek.changes.catalog import ROW_KEY, CatalogColumn, CatalogSource, CatalogTable, TableStatus, catalog_record
 from odradek.client import Admin, NewTopic, blocking
-from odradek.client.history.source_groups.offsets import Heartbeat, write_heartbeat
+from odradek.services.upstream.source_groups.offsets import Heartbeat, write_heartbeat
 from odradek.sql.serving.reads import planning
 
 # While a scripted worker runs, this stands for the present time, so that its sources stay fresh without reporting again.

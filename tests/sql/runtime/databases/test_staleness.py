@@ -11,7 +11,7 @@ from odradek.changes.catalog import CatalogProgress, SourcePhase, TableStatus
 from odradek.client import Admin, NewTopic, TopicPartition, blocking
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.history.source_barrier import READING
-from odradek.client.history.source_groups.offsets import Heartbeat, write_heartbeat
+from odradek.services.upstream.source_groups.offsets import Heartbeat, write_heartbeat
 from odradek.sql import SqlError, subscribe
 from odradek.sql.runtime.databases import source_catalogs, source_health
 from odradek.sql.serving.reads import database_reads, fresh_reads

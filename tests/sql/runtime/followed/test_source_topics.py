@@ -8,9 +8,9 @@ from odradek.client.consumer.core.fetch_calls import FetchedBatches, offset_behi
 from odradek.client.consumer.core.reading_plan import OffsetRange
 from odradek.client.consumer.partition_reader import ReadBatches
 from odradek.client.history.core.position import LogPosition
-from odradek.client.history.source_topics import Listing, SourceTopics, after_last_batch
 from odradek.records.batch import iterate_batches
 from odradek.records.visibility import AbortedProducer
+from odradek.services.upstream.source_topics import Listing, SourceTopics, after_last_batch
 from odradek.testing import Kafka
 from tests.support.raw_produce import batch_of
 

@@ -13,7 +13,7 @@ from odradek.changes.commits import commit_order, restarts
 from odradek.changes.commits.sequencer import CLOCK_SKEW_MS
 from odradek.changes.transactions import unsettled_text
 from odradek.client.admin.admin_client import wall_clock_ms
-from odradek.client.history.transaction_records import EventOrigins
+from odradek.services.upstream.transaction_records import EventOrigins
 from odradek.sql.runtime.followed import rounds, source_follower, versions
 from odradek.sql.serving.reads import database_reads, fresh_reads, planning, statement_tables
 from tests.sql.engines.columnar.avro_events import Events, Transactions

@@ -10,7 +10,7 @@ import pytest
 
 from odradek.base.errors import StartRefused
 from odradek.client import NewTopic, blocking
-from odradek.client.services.core.usage import KEEPS_EVERYTHING
+from odradek.services.core.usage import KEEPS_EVERYTHING
 from odradek.sql import SqlError, connect
 from odradek.sql.runtime.running.replacement import Replacement
 from odradek.sql.runtime.server import command_summary, services

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from odradek.changes.catalog import TableIdentity, TableStatus
 from odradek.changes.view_description import ViewColumn, ViewDescription
 from odradek.cli.sink import jobs
-from odradek.client.history.view_descriptions import description_group, read_view_description, write_view_description
+from odradek.services.upstream.view_descriptions import description_group, read_view_description, write_view_description
 from odradek.sql import SqlError, connect
 from odradek.sql.runtime.server.view_descriptions import refresh_descriptions
 from odradek.sql.serving.folders.messages import Folder

@@ -14,7 +14,7 @@ import sqlalchemy
 import odradek.sql
 from odradek.changes.readability import Condition, Reader, TableReport, decide
 from odradek.client import Admin
-from odradek.client.history.source_groups.offsets import Heartbeat, write_heartbeat, write_reason
+from odradek.services.upstream.source_groups.offsets import Heartbeat, write_heartbeat, write_reason
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import INCOMPLETE
 from odradek.sql.runtime.databases import source_health

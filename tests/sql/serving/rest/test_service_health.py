@@ -7,7 +7,7 @@ from functools import partial
 import httpx
 from hypercorn.asyncio.tcp_server import TCPServer
 
-from odradek.client.services import health
+from odradek.services import health
 from odradek.sql import connect
 from odradek.sql.serving.rest import serving
 from odradek.streams.runtime.running_task import RunningTask

@@ -15,8 +15,8 @@ from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.client.admin.admin import Admin
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.errors import ClientError
-from odradek.client.tracing.calls import BrokerCredentials, broker_credentials
 from odradek.security.cluster_secret import NODE_USER
+from odradek.toolkit.tracing.calls import BrokerCredentials, broker_credentials
 
 # A node needs a second to notice the previous step, and a few more to restart.
 WAIT_S_MAX: Final = 10.0

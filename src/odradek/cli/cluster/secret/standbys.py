@@ -15,8 +15,8 @@ from odradek.client.admin.core.standby_calls import StandbyQuery
 from odradek.client.connection.core.lookups import each_broker
 from odradek.client.connection.requester import Deadline
 from odradek.client.errors import BrokerError
-from odradek.client.tracing.calls import BROKER_TIMEOUT_S, BrokerCredentials
 from odradek.protocol import standby
+from odradek.toolkit.tracing.calls import BROKER_TIMEOUT_S, BrokerCredentials
 
 
 class OtherClusters(NamedTuple):

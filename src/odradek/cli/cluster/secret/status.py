@@ -13,7 +13,7 @@ from odradek.cli.node.security_folder import current_secret, read_secret, retire
 from odradek.cli.output.table import lines_of
 from odradek.cli.problems import CommandFailed
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.tracing.calls import BrokerCredentials
+from odradek.toolkit.tracing.calls import BrokerCredentials
 
 COLUMNS: Final = ("broker", "address", "uses", "accepts", "next_step")
 # Shown only if a standby shares the secret.

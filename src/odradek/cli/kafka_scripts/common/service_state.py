@@ -15,9 +15,9 @@ from odradek.cli.problems import CommandFailed
 from odradek.cli.topic.protection import warn_of_users
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.connection.core.address import parse_addresses
-from odradek.client.services.core.usage import LIFETIME_SETTINGS, Usage, Use
 from odradek.net.loopback import is_loopback
 from odradek.security.acl import ResourceKind
+from odradek.services.core.usage import LIFETIME_SETTINGS, Usage, Use
 from odradek.web.clients.usage import SETTING_BY_SERVICE, usage_before_change
 from odradek.web.service_topics import add_guesses, alteration_problem
 

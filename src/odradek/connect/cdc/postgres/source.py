@@ -22,7 +22,6 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, TypeVar, final
 from odradek.base.errors import Misuse, SettingError
 from odradek.base.install_hint import install_command
 from odradek.base.json_value import JsonObject
-from odradek.client.services.cluster_role import has_standby_or_backup
 from odradek.connect.cdc.common.gaps import HISTORY, Gap
 from odradek.connect.cdc.common.incremental import IncrementalSnapshot
 from odradek.connect.cdc.common.notifications import INITIAL, notify
@@ -56,6 +55,7 @@ from odradek.connect.plugin.compatibility import Unsupported
 from odradek.connect.plugin.connector import SourceOffset, SourcePartition
 from odradek.connect.plugin.errors import ConnectError, PositionLost, RetriableError
 from odradek.connect.plugin.prerequisites import Prerequisites
+from odradek.services.cluster_role import has_standby_or_backup
 
 if TYPE_CHECKING:
     from odradek.connect.cdc.postgres.wal_stream import WalStream

@@ -30,7 +30,6 @@ from odradek.base.identifiers import TopicPartition
 from odradek.changes.channels import FILL_MARK, REPAIR_HEADER, SUBSTITUTES_HEADER
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
-from odradek.client.history.latest_records import LatestRecords
 from odradek.client.producer.core.partitioner import partition_of_key
 from odradek.connect.cdc.common.capture import Capture
 from odradek.connect.cdc.common.column_chunks import ColumnChunk
@@ -59,6 +58,7 @@ from odradek.connect.tasks.host import Host
 from odradek.connect.tasks.topic_creation import COMPACT
 from odradek.records.record import Header
 from odradek.security.acl import AclOperation
+from odradek.services.upstream.latest_records import LatestRecords
 
 PROGRESS_INTERVAL_S: Final = 2.0
 # Partitions have no common order, so consumers get this time to read the deletes before the rows return in other partitions.

@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator
 from hashlib import blake2b
 from typing import Final, final
 
-from odradek.client.history.latest_records import LatestRecords
 from odradek.connect.cdc.repair.state import Comparison
+from odradek.services.upstream.latest_records import LatestRecords
 
 CACHE_KIB: Final = 8 << 10
 LISTED_KEYS_MAX: Final = 1_000

@@ -11,11 +11,11 @@ from typing import Any, Final, final
 from odradek.changes.catalog import ROW_KEY
 from odradek.changes.order import log_position
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
-from odradek.client.history.latest_records import LatestRecords
 from odradek.connect.cdc.repair.range_filter import RangeFilter
 from odradek.connect.cdc.repair.row_keys import RowCounts
 from odradek.connect.cdc.repair.stored_events import StoredEvents
 from odradek.connect.cdc.repair.topics import TopicInfo, Topics, next_records
+from odradek.services.upstream.latest_records import LatestRecords
 
 _BATCH_ROWS: Final = 4_096
 

@@ -11,9 +11,9 @@ from typing import Final, final
 
 from odradek.base.identifiers import TopicPartition
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
-from odradek.client.history.latest_records import LatestRecords
 from odradek.client.producer.core.partitioner import partition_of_key
 from odradek.connect.cdc.repair.topics import TopicInfo, Topics, next_records
+from odradek.services.upstream.latest_records import LatestRecords
 
 # A larger file gets only offsets, and the values are then fetched from the topic.
 FILE_BYTES_MAX: Final = 1 << 30

@@ -14,10 +14,10 @@ from numpy.typing import NDArray
 from odradek.base.errors import CorruptRecords
 from odradek.client.consumer.core.fetched_part import ConsumerRecord, FetchedPart
 from odradek.client.consumer.partition_reader import ReadBatches
-from odradek.client.history.source_topics import record_lists
 from odradek.records.batch import iterate_batches
 from odradek.records.header import batch_size_at
 from odradek.records.visibility import Visibility
+from odradek.services.upstream.source_topics import record_lists
 from odradek.sql.engines.adhoc.conditions import Span
 from odradek.sql.engines.adhoc.run import BATCH_ROWS
 from odradek.tables.gathering import gather

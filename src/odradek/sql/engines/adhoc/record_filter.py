@@ -13,8 +13,6 @@ from itertools import product
 from typing import Any, Final
 
 from odradek.client import ConsumerRecord
-from odradek.client.display.record_json import decoded, text_of
-from odradek.client.selection.record_filter import Predicate, check_decoded
 from odradek.sql.engines.adhoc.json_columns import shape_of
 from odradek.sql.errors import NotSupported, SqlError
 from odradek.sql.language.codegen.compiler import compile_predicate
@@ -38,6 +36,8 @@ from odradek.sql.language.syntax.expressions import (
 from odradek.sql.language.syntax.parser import parse_expression
 from odradek.sql.language.syntax.queries import Exists, InSubquery, ScalarSubquery
 from odradek.sql.language.types.sql_types import BOOLEAN, Row, SqlType, decimal_type_of
+from odradek.toolkit.display.record_json import decoded, text_of
+from odradek.toolkit.selection.record_filter import Predicate, check_decoded
 from odradek.values.comparison import EpochMillis, Incomparable, equal, is_member, is_number, is_time, ordered
 
 # The condition is compiled once for each combination of types that its fields have.

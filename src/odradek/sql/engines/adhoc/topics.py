@@ -21,10 +21,10 @@ from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader, ReadBatches
 from odradek.client.history.checking import check_positions
-from odradek.client.history.completeness import TableTopic
-from odradek.client.history.core.completeness import Cause, ReadProgress
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.history.core.position import LogPosition
+from odradek.services.core.completeness import Cause, ReadProgress
+from odradek.services.upstream.completeness import TableTopic
 from odradek.sql.engines.adhoc.column_cache import ColumnCache
 from odradek.sql.engines.adhoc.conditions import Bounds, Span
 from odradek.sql.engines.adhoc.log_states import LogState, LogStates

@@ -9,8 +9,8 @@ from hashlib import blake2b
 from typing import Final, final
 
 from odradek.changes.differences import Cause, Difference, most_serious
-from odradek.client.history.core import completeness
-from odradek.client.history.core.offset_values import value_name
+from odradek.services.core import completeness
+from odradek.services.core.offset_values import value_name
 from odradek.sql.engines.streaming.processing_log import ProcessingFailure, row_error_handler
 from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.language.expressions.text_order import NumericTextWarning

@@ -24,8 +24,8 @@ from odradek.changes.catalog import PROGRESS_KEY, Catalog, CatalogTable
 from odradek.changes.readability import SourceReport, source_report
 from odradek.client import BrokerError, ClientError, ConsumerRecord, TopicPartition
 from odradek.client.admin.admin_client import wall_clock_ms
-from odradek.client.history.source_watch import SourceReports
-from odradek.client.services.state_topics import StateTopics
+from odradek.services.state_topics import StateTopics
+from odradek.services.upstream.source_watch import SourceReports
 from odradek.sql.language.catalog.databases import DatabaseSource, SourceChange
 from odradek.sql.runtime.databases.table_definitions import collation_change, next_change, table_version
 from odradek.sql.runtime.ddl.enum_labels import with_renamed_labels

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple, final
 from odradek.base.clock_steps import CLOCK_STEPS
 from odradek.changes.readability import Action, Reader, SourceReport, Subject, TableReport, Verdict, action_of, decide, table_condition
 from odradek.client.admin.admin_client import wall_clock_ms
-from odradek.client.history.source_watch import SourceReports, on_present_clock
+from odradek.services.upstream.source_watch import SourceReports, on_present_clock
 from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.language.catalog.model import Source, Upstream
 from odradek.sql.runtime.databases.source_catalogs import DENIED_RETRY_S, LOOKUP_S_MAX, SourceCatalogs

@@ -10,7 +10,7 @@ from odradek.base.backoff import Backoff
 from odradek.changes.commits.fence import Fence
 from odradek.changes.readability import is_in_commit_order
 from odradek.client import ClientError, TopicPartition
-from odradek.client.history.source_watch import has_unsettled_topic
+from odradek.services.upstream.source_watch import has_unsettled_topic
 from odradek.sql.engines.views.exchange import TOPIC
 from odradek.sql.engines.views.plan import ReadStep, ViewPlan
 from odradek.sql.runtime.databases.source_catalogs import SourceCatalogs

@@ -28,8 +28,8 @@ from odradek.changes.commits.commit_order import Offsets
 from odradek.client import ClientError, ConsumerRecord
 from odradek.client.consumer.core.reading_plan import OffsetRange
 from odradek.client.consumer.partition_reader import ReadBatches
-from odradek.client.history.source_topics import has_gaps, next_offset_of
 from odradek.serde.errors import RegistryUnavailable
+from odradek.services.upstream.source_topics import has_gaps, next_offset_of
 from odradek.sql.engines.adhoc.avro_cursor import Numbers
 from odradek.sql.engines.adhoc.raw_records import records_at, records_of
 from odradek.sql.engines.adhoc.run import BATCH_ROWS

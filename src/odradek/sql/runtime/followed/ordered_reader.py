@@ -7,8 +7,8 @@ from typing import final
 
 from odradek.base.identifiers import TopicPartition
 from odradek.changes.commits.commit_order import Offsets
-from odradek.client.history.ordered_topics import OrderedTopics
-from odradek.client.history.transaction_records import ValueDecoder
+from odradek.services.upstream.ordered_topics import OrderedTopics
+from odradek.services.upstream.transaction_records import ValueDecoder
 from odradek.sql.errors import FormatError
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.formats.codecs import Formats

@@ -22,8 +22,8 @@ from odradek.changes.commits.restarts import BACKLOG_OFFSETS, Restarts, latest_t
 from odradek.changes.commits.sequencer import CLOCK_SKEW_MS
 from odradek.changes.readability import SourceReport
 from odradek.client.consumer.partition_reader import ReadBatches
-from odradek.client.history.source_topics import Listing, SourceTopics
-from odradek.client.history.source_watch import complete_ms_for_ordering
+from odradek.services.upstream.source_topics import Listing, SourceTopics
+from odradek.services.upstream.source_watch import complete_ms_for_ordering
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.formats.codecs import Formats
 from odradek.sql.runtime.followed.ordered_reader import OrderedReader

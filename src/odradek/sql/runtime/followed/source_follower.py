@@ -21,8 +21,8 @@ from odradek.changes.commits.commit_order import Mark
 from odradek.changes.commits.positions import Position, identifies_server, includes
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.consumer.partition_reader import ReadBatches
-from odradek.client.history.source_topics import SourceTopics
 from odradek.client.runtime.loop_time import monotonic_ms
+from odradek.services.upstream.source_topics import SourceTopics
 from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.catalog import Catalog
 from odradek.sql.language.catalog.databases import DatabaseSource

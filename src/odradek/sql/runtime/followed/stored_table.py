@@ -15,8 +15,8 @@ from typing import Final, NamedTuple, final
 
 import pyarrow as pa
 
-from odradek.client.history.completeness import TableTopic
-from odradek.client.history.core.completeness import Cause
+from odradek.services.core.completeness import Cause
+from odradek.services.upstream.completeness import TableTopic
 from odradek.sql.engines.columnar import checkpoints
 from odradek.sql.engines.columnar.block_files import FILE_BYTES_MIN, BlockFile, CopyDirectory, DamagedCopy
 from odradek.sql.engines.columnar.checkpoints import CopyState, Following

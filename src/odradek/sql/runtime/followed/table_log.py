@@ -13,10 +13,10 @@ import pyarrow as pa
 from odradek.client import TopicPartition
 from odradek.client.consumer.core.reading_plan import OffsetRange
 from odradek.client.consumer.partition_reader import ReadBatches
-from odradek.client.history.completeness import TableTopic
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.history.core.position import LogPosition
-from odradek.client.history.source_topics import FETCH_BYTES, next_offset_of
+from odradek.services.upstream.completeness import TableTopic
+from odradek.services.upstream.source_topics import FETCH_BYTES, next_offset_of
 from odradek.sql.engines.adhoc.raw_records import raw_batches, records_of
 from odradek.sql.engines.adhoc.run import Run
 from odradek.sql.engines.adhoc.topics import Topics

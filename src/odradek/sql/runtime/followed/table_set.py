@@ -20,9 +20,9 @@ from odradek.base.errors import CorruptRecords
 from odradek.base.identifiers import TopicPartition
 from odradek.client.consumer.partition_reader import ReadBatches
 from odradek.client.errors import BrokerError
-from odradek.client.history.completeness import TableTopic
 from odradek.client.history.core.position import LogPosition
-from odradek.client.history.source_topics import Listing, SourceTopics, after_last_batch
+from odradek.services.upstream.completeness import TableTopic
+from odradek.services.upstream.source_topics import Listing, SourceTopics, after_last_batch
 from odradek.sql.engines.adhoc.loop_bridge import LoopBridge
 from odradek.sql.engines.adhoc.run import QueryCancelled, Run
 from odradek.sql.engines.adhoc.topics import Topics

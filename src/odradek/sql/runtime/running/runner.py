@@ -16,7 +16,7 @@ from odradek.base.backoff import Backoff, RestartDelays
 from odradek.base.errors import OdradekError
 from odradek.client import ClientError
 from odradek.client.consumer.newest_records import newest_records
-from odradek.client.history.table_watch import stored_warnings
+from odradek.services.upstream.table_watch import stored_warnings
 from odradek.sql.engines.streaming.processing_log import ProcessingFailure
 from odradek.sql.engines.streaming.realignment import Realignment
 from odradek.sql.engines.streaming.topology import RunnableQuery, build

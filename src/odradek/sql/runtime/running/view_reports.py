@@ -12,7 +12,7 @@ from odradek.changes.readability import Subject
 from odradek.changes.view_status import ViewCondition, ViewStatus
 from odradek.client import ClientError
 from odradek.client.admin.admin_client import wall_clock_ms
-from odradek.client.history.view_heartbeats import ViewHeartbeat, view_heartbeat_group, write_view_heartbeat
+from odradek.services.upstream.view_heartbeats import ViewHeartbeat, view_heartbeat_group, write_view_heartbeat
 from odradek.sql.runtime.databases.source_catalogs import DENIED_RETRY_S, LOOKUP_S_MAX
 from odradek.sql.runtime.databases.source_health import Origin
 from odradek.sql.runtime.ddl.view_query import view_plan_of

@@ -18,13 +18,13 @@ from odradek.client.admin.core.offset_calls import ListOffsets
 from odradek.client.connection.core.lookups import RecentLeaders
 from odradek.client.connection.requester import Deadline
 from odradek.client.consumer.core.fetch_calls import IsolationLevel
-from odradek.client.history.completeness import TableTopic
-from odradek.client.history.core.completeness import Cause
 from odradek.client.history.core.divergence import LogDiverged
-from odradek.client.history.source_watch import describe_source_table
-from odradek.client.services.state_topics import REPLICAS_WANTED
 from odradek.serde.registered_schema import Refusal
 from odradek.serde.registry_client import RegistryClient, registry_path
+from odradek.services.core.completeness import Cause
+from odradek.services.state_topics import REPLICAS_WANTED
+from odradek.services.upstream.completeness import TableTopic
+from odradek.services.upstream.source_watch import describe_source_table
 from odradek.sql.engines.streaming.environment import TopicHistory, TopicInfo
 from odradek.sql.errors import SqlError, nearest
 from odradek.sql.faults import INCOMPLETE, Finding

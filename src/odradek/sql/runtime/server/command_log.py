@@ -19,8 +19,8 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import StartRefused
 from odradek.client import BrokerError, ClientError, ConsumerRecord, Fenced, NewTopic, Producer, TopicPartition, TransactionAborted
 from odradek.client.history.core.divergence import LogDiverged
-from odradek.client.services.core.usage import KEEPS_EVERYTHING
-from odradek.client.services.state_topics import StateTopics
+from odradek.services.core.usage import KEEPS_EVERYTHING
+from odradek.services.state_topics import StateTopics
 from odradek.sql.runtime.server.cluster import Cluster
 from odradek.sql.runtime.server.settings import COMMAND_MIN_ISR, SERVICE_ID
 

@@ -28,7 +28,7 @@ from odradek import __version__
 from odradek.base.errors import OdradekError
 from odradek.client import ConsumerRecord, NewTopic, TopicPartition
 from odradek.client.consumer.newest_records import newest_records
-from odradek.client.history.source_topics import SourceTopics, next_offset_of
+from odradek.services.upstream.source_topics import SourceTopics, next_offset_of
 from odradek.sql.engines.adhoc.raw_records import records_at
 from odradek.sql.errors import SqlError
 from odradek.sql.runtime.server.cluster import Cluster

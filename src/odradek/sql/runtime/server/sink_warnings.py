@@ -8,7 +8,7 @@ from http import HTTPStatus
 from typing import Final
 
 from odradek.client import ClientError
-from odradek.client.services.core.usage import USAGE_PATH, Role, Usage, parse_uses
+from odradek.services.core.usage import USAGE_PATH, Role, Usage, parse_uses
 from odradek.sql.errors import SqlError
 from odradek.sql.runtime.server.cluster import Cluster
 from odradek.sql.runtime.server.connectors import Connectors

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
-from odradek.client.services.core.usage import COMPACTED, KEEPS_EVERYTHING, Role, Use
 from odradek.security.acl import AclOperation, ResourceKind
+from odradek.services.core.usage import COMPACTED, KEEPS_EVERYTHING, Role, Use
 from odradek.sql.language.catalog.databases import DatabaseSource
 from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.state import Deployment, State, maintained_source

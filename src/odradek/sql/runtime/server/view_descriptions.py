@@ -1,4 +1,4 @@
-"""Publishes the columns of each materialized view that has a sink. `client.history.view_descriptions` describes the channel."""
+"""Publishes the columns of each materialized view that has a sink. `services.upstream.view_descriptions` describes the channel."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from odradek.base.errors import OdradekError
 from odradek.changes.view_description import ViewColumn, ViewDescription
 from odradek.client import Producer
 from odradek.client.admin.admin_client import wall_clock_ms
-from odradek.client.history.view_descriptions import description_offsets, read_stored_description, write_view_description
+from odradek.services.upstream.view_descriptions import description_offsets, read_stored_description, write_view_description
 from odradek.sql.errors import LimitExceeded
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.formats.codecs import QUOTES_DOCUMENTS

@@ -18,7 +18,7 @@ from odradek.base.backoff import Backoff
 from odradek.changes.catalog import ROW_KEY, CatalogTable, TableStatus
 from odradek.changes.readability import Action, Reader, Subject, TableReport, Verdict, action_of, decide, table_condition
 from odradek.client.admin.admin_client import wall_clock_ms
-from odradek.client.history.source_watch import on_present_clock
+from odradek.services.upstream.source_watch import on_present_clock
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import INCOMPLETE, Finding, IncompleteResult
 from odradek.sql.language.binder.names import matching

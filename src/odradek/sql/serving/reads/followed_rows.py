@@ -16,7 +16,7 @@ from odradek.base.identifiers import LATEST_TIMESTAMP
 from odradek.changes.order import PARTITION, supersedes
 from odradek.client import Consumer, ConsumerRecord, TopicPartition
 from odradek.client.history.consumer_history import ConsumerHistory
-from odradek.client.history.latest_records import LatestRecords
+from odradek.services.upstream.latest_records import LatestRecords
 from odradek.sql.engines.adhoc.run import picker
 from odradek.sql.errors import FormatError, LimitExceeded
 from odradek.sql.faults import INCOMPLETE, Finding

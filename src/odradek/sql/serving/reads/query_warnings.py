@@ -11,7 +11,7 @@ from typing import Final, NamedTuple, TypeAlias, final
 
 from odradek.changes.readability import Action, Verdict, action_of
 from odradek.client import ClientError, TopicPartition
-from odradek.client.history.table_watch import stored_warnings
+from odradek.services.upstream.table_watch import stored_warnings
 from odradek.sql.engines.views.problems import faults_of, warnings_of
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import INCOMPLETE, Finding

@@ -16,8 +16,8 @@ from starlette.types import Receive, Scope, Send
 from odradek import __version__
 from odradek.base.prometheus import CONTENT_TYPE, at_hand, exposition
 from odradek.client import ClientError
-from odradek.client.services.core.usage import USAGE_PATH
 from odradek.config.value_text import given_text
+from odradek.services.core.usage import USAGE_PATH
 from odradek.sql.errors import SqlError
 from odradek.sql.json_values import encode, field_json, row_to_json
 from odradek.sql.language.syntax.statements import Print, QueryStatement

@@ -15,10 +15,10 @@ from pathlib import Path
 from typing import Final
 
 from odradek.base.errors import StartRefused
-from odradek.client.services.state_replicas import REPLICAS_CHECK_S, StateReplicas
 from odradek.config.value_text import given_text
 from odradek.net.loopback import is_loopback
 from odradek.net.renewing_tls import RenewingContext
+from odradek.services.state_replicas import REPLICAS_CHECK_S, StateReplicas
 from odradek.sql.runtime.running.peers import Peers
 from odradek.sql.runtime.server.settings import (
     ACCESS_VALIDATOR,

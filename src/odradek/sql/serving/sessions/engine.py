@@ -22,9 +22,9 @@ from odradek.base.errors import OdradekError, StartRefused
 from odradek.base.java.regex import compile_pattern
 from odradek.client import TopicPartition
 from odradek.client.admin.admin_client import wall_clock_ms
-from odradek.client.services.core.progress import PartPositions
-from odradek.client.services.health import ServiceHealth
 from odradek.security.acl import AclOperation
+from odradek.services.core.progress import PartPositions
+from odradek.services.health import ServiceHealth
 from odradek.sql.engines.adhoc.column_cache import EXPIRY_INTERVAL_S
 from odradek.sql.engines.columnar.block_files import FileBudget
 from odradek.sql.engines.columnar.index_upkeep import IndexBuilder

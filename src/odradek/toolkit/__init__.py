@@ -1,0 +1,1 @@
+"""What the command line and the console share for reading, showing and selecting records. This package is not a public API."""
