@@ -19,7 +19,7 @@ from odradek.sql.engines.views.sources import declared
 from odradek.sql.errors import IncompleteChange
 from odradek.sql.language.formats.codecs import Formats
 from odradek.sql.serving.reads.declared_source import DeclaredSource
-from odradek.streams.runtime.offset_metadata import encode_offset_metadata
+from odradek.streams.runtime.positions.offset_metadata import encode_offset_metadata
 from odradek.tables.copy_audit import WARNING_PROPERTY
 from odradek.tables.log_position import LogPosition
 from tests.connect.connectors.test_jdbc import database_at

@@ -9,7 +9,7 @@ import pytest
 
 from odradek.sql.language.syntax.tokens import StatementText
 from odradek.sql.serving.postgres.commands import classify
-from odradek.sql.serving.postgres.copy_formats import BINARY_HEADER, BINARY_TRAILER, BinaryReader, CopyWriter, LineReader
+from odradek.sql.serving.postgres.wire.copy_formats import BINARY_HEADER, BINARY_TRAILER, BinaryReader, CopyWriter, LineReader
 from tests.sampling import random_seed
 from tests.sql.tools.conftest import SAMPLES
 

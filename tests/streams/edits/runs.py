@@ -17,10 +17,10 @@ from odradek.client import NewTopic, TopicPartition
 from odradek.streams import Streams
 from odradek.streams.assignment.partitions import AssignmentError
 from odradek.streams.runtime import task_set
+from odradek.streams.runtime.checks.deployment_check import DeploymentCheck
 from odradek.streams.runtime.clients import Clients, Environment
-from odradek.streams.runtime.deployment_check import DeploymentCheck
 from odradek.streams.runtime.instance import Instance
-from odradek.streams.runtime.store_manifests import Findings
+from odradek.streams.runtime.state.store_manifests import Findings
 from odradek.streams.settings import StreamsSettings
 from tests.simulator.checkers.history import BrokenPromise
 from tests.simulator.clients.group_witness import NoWitness

@@ -3,7 +3,7 @@
 import pytest
 
 from odradek.streams.edits import verdicts
-from odradek.streams.runtime import store_manifests
+from odradek.streams.runtime.state import store_manifests
 from tests.streams.edits.runs import run
 
 

@@ -13,8 +13,8 @@ from odradek.streams.edits.holders import list_holders
 from odradek.streams.edits.verdicts import Comparison
 from odradek.streams.processors.node import TaskEnvironment
 from odradek.streams.processors.task import Task
-from odradek.streams.runtime.offset_metadata import decode_offset_metadata, encode_offset_metadata
-from odradek.streams.runtime.store_manifests import update_manifests
+from odradek.streams.runtime.positions.offset_metadata import decode_offset_metadata, encode_offset_metadata
+from odradek.streams.runtime.state.store_manifests import update_manifests
 from odradek.streams.serdes import avro, json_schema, protobuf
 from odradek.streams.settings import StreamsSettings
 from odradek.streams.stores.signatures import update_session_gaps, update_signatures

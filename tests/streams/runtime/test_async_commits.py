@@ -9,7 +9,7 @@ import pytest
 from odradek.client import OffsetAndMetadata, Retry, RetryAfter, TopicPartition
 from odradek.client.processing.core.finished_offsets import FinishedOffsets
 from odradek.streams import ProcessingError, TopologyError
-from odradek.streams.runtime.offset_metadata import (
+from odradek.streams.runtime.positions.offset_metadata import (
     decode_finished_offsets,
     decode_offset_metadata,
     encode_offset_metadata,

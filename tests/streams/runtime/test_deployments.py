@@ -10,8 +10,8 @@ from odradek.streams.assignment.partitions import PartitionCountChanged
 from odradek.streams.assignment.topology_change import IncompatibleTopology
 from odradek.streams.errors import ProcessingError, ValueTooLarge
 from odradek.streams.query import LocalStore
-from odradek.streams.runtime import global_stores
-from odradek.streams.runtime.offset_metadata import encode_offset_metadata
+from odradek.streams.runtime.positions.offset_metadata import encode_offset_metadata
+from odradek.streams.runtime.state import global_stores
 from tests.streams.runtime.harness import EXACTLY_ONCE, in_loop
 from tests.support.polling import until
 

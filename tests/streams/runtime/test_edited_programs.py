@@ -12,7 +12,7 @@ import pytest
 from odradek.streams import Materialized, Streams, aggregations, hopping, hours, minutes, session, tumbling
 from odradek.streams.assignment.topology_change import IncompatibleTopology
 from odradek.streams.runtime import task_set
-from odradek.streams.runtime.store_manifests import Findings
+from odradek.streams.runtime.state.store_manifests import Findings
 from odradek.streams.serdes.json_serde import JsonSerde
 from odradek.streams.serdes.model_fields import field_paths
 from tests.streams.runtime.harness import in_loop, warnings

@@ -7,7 +7,7 @@ import pytest
 
 from odradek.client import ConsumerRecord, TopicPartition
 from odradek.streams.runtime.input_queues import InputQueues, by_partition
-from odradek.streams.runtime.offset_metadata import decode_offset_metadata, encode_offset_metadata
+from odradek.streams.runtime.positions.offset_metadata import decode_offset_metadata, encode_offset_metadata
 
 A, B, C = (TopicPartition(name, 0) for name in "abc")
 

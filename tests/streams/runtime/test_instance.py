@@ -12,8 +12,8 @@ from odradek.streams import Materialized, ProcessingError
 from odradek.streams.assignment.partitions import AssignmentError, MissingSourceTopics
 from odradek.streams.assignment.task_id import HostInfo
 from odradek.streams.assignment.topology_change import IncompatibleTopology
-from odradek.streams.runtime.membership import ShutdownRequested
-from odradek.streams.runtime.offset_metadata import decode_offset_metadata
+from odradek.streams.runtime.group.membership import ShutdownRequested
+from odradek.streams.runtime.positions.offset_metadata import decode_offset_metadata
 from odradek.streams.runtime.status import State
 from tests.streams.runtime.harness import EXACTLY_ONCE, counter, in_loop, roles
 from tests.support.polling import TIMEOUT_S, until

@@ -10,7 +10,7 @@ from odradek.streams import tumbling
 from odradek.streams.assignment.task_id import HostInfo
 from odradek.streams.query import StoreUnavailable, server
 from odradek.streams.query.model import Query
-from odradek.streams.runtime.offset_metadata import decode_offset_metadata, encode_offset_metadata
+from odradek.streams.runtime.positions.offset_metadata import decode_offset_metadata, encode_offset_metadata
 from odradek.streams.settings import StreamsSettings
 from odradek.web.application import Reply
 from tests.streams.runtime.harness import in_loop

@@ -10,7 +10,7 @@ from odradek.client.admin.core.offset_calls import ListOffsets
 from odradek.streams import ProcessingError, Processor, key_value_store
 from odradek.streams.backends.sqlite import SqliteDatabase
 from odradek.streams.errors import StoreError
-from odradek.streams.runtime import changelog_reader
+from odradek.streams.runtime.state import changelog_reader
 from tests.streams.runtime.harness import EXACTLY_ONCE, counter, in_loop
 from tests.support.polling import until
 

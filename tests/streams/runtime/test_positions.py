@@ -10,8 +10,8 @@ from odradek.security.acl import Acl, AclOperation, Permission, ResourceKind
 from odradek.streams.errors import PositionLost
 from odradek.streams.runtime.clients import Environment
 from odradek.streams.runtime.instance import Instance
-from odradek.streams.runtime.position_topic import PositionTopic
-from odradek.streams.runtime.start_check import ApplicationInputs
+from odradek.streams.runtime.positions.position_topic import PositionTopic
+from odradek.streams.runtime.positions.start_check import ApplicationInputs
 from odradek.streams.settings import StreamsSettings
 from odradek.testing import Kafka
 from tests.streams.runtime.harness import EXACTLY_ONCE, Harness, counter, in_loop, warnings

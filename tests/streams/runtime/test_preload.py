@@ -6,8 +6,8 @@ from odradek.client import ConsumerRecord, TopicPartition
 from odradek.streams import Materialized, Streams, TopologyError
 from odradek.streams.processors.node import TaskEnvironment
 from odradek.streams.processors.task import Task
+from odradek.streams.runtime.checks.join_order_check import JoinOrderCheck
 from odradek.streams.runtime.input_queues import InputQueues
-from odradek.streams.runtime.join_order_check import JoinOrderCheck
 from tests.streams.runtime.harness import in_loop
 
 KEYS = [f"k{number}" for number in range(200)]

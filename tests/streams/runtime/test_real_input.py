@@ -10,7 +10,7 @@ from odradek.streams import session, tumbling, until_time_limit
 from odradek.streams.assignment.topology_change import IncompatibleTopology
 from odradek.streams.errors import ValueTooLarge
 from odradek.streams.query import LocalStore
-from odradek.streams.runtime.offset_metadata import SKIPPED, decode_offset_metadata
+from odradek.streams.runtime.positions.offset_metadata import SKIPPED, decode_offset_metadata
 from odradek.streams.runtime.status import distinct_warnings
 from tests.streams.runtime.harness import EXACTLY_ONCE, counter, in_loop
 from tests.support.polling import until

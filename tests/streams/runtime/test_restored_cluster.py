@@ -10,7 +10,8 @@ import pytest
 from odradek.client import Consumer, NewTopic, OffsetAndMetadata
 from odradek.services import health
 from odradek.services.core.progress import ProgressWatch
-from odradek.streams.runtime import history_guard, idle_mode
+from odradek.streams.runtime import idle_mode
+from odradek.streams.runtime.checks import history_guard
 from odradek.streams.runtime.clients import Environment
 from odradek.streams.runtime.instance import Instance
 from odradek.streams.settings import StreamsSettings

@@ -7,7 +7,7 @@ import pytest
 
 from odradek.base.errors import SettingError, StartRefused
 from odradek.streams.assignment.task_id import TaskId
-from odradek.streams.runtime.state_directory import StateDirectory, application_directory
+from odradek.streams.runtime.state.state_directory import StateDirectory, application_directory
 from odradek.streams.settings import CACHE_BYTES, StreamsSettings
 
 EXACTLY_ONCE = {"processing.guarantee": "exactly_once_v2"}

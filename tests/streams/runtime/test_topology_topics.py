@@ -1,7 +1,7 @@
 """The topics of a topology, as a streams group compares them with those of Java members."""
 
 from odradek.streams import Streams
-from odradek.streams.runtime.topology_topics import subtopology_topics
+from odradek.streams.runtime.group.topology_topics import subtopology_topics
 from odradek.streams.settings import StreamsSettings
 
 

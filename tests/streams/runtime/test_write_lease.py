@@ -11,8 +11,8 @@ from odradek.client import GroupMembership
 from odradek.client.connection.connector import connect_plaintext
 from odradek.client.connection.core.address import Address
 from odradek.streams.runtime.clients import Environment
+from odradek.streams.runtime.group.write_lease import LeaseRevoked, WriteLease
 from odradek.streams.runtime.instance import Instance
-from odradek.streams.runtime.write_lease import LeaseRevoked, WriteLease
 from odradek.streams.settings import StreamsSettings
 from tests.streams.runtime.harness import counter, in_loop
 from tests.support.polling import until

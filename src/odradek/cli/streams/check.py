@@ -27,7 +27,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(options: argparse.Namespace) -> int:
     app = load_application(options)
-    from odradek.streams.runtime.deployment_check import DeploymentCheck
+    from odradek.streams.runtime.checks.deployment_check import DeploymentCheck
 
     clients, topology = application_clients(app, options), app.topology()
 

@@ -44,7 +44,7 @@ def run(options: argparse.Namespace) -> int:
 
 async def _rebuild(admin: AdminClient, options: argparse.Namespace, app: Streams, clients: Clients) -> Report:
     from odradek.cli.streams.rebuild_steps import Rebuild
-    from odradek.streams.runtime.state_directory import application_directory
+    from odradek.streams.runtime.state.state_directory import application_directory
 
     await check_inactive(admin, app.application_id, "rebuild")
     rebuild = Rebuild(app.topology(), clients, admin)

@@ -20,12 +20,12 @@ from odradek.services.core.offset_values import position_topic_name
 from odradek.streams.assignment.partitions import AssignmentError, lay_out_tasks
 from odradek.streams.edits.deployed import REBUILDING
 from odradek.streams.edits.verdicts import Comparison
+from odradek.streams.runtime.checks.deployment_check import DeploymentCheck
+from odradek.streams.runtime.checks.key_placement import has_misplaced_key
 from odradek.streams.runtime.clients import Clients
-from odradek.streams.runtime.deployment_check import DeploymentCheck
+from odradek.streams.runtime.group.topology_topics import subtopology_topics
 from odradek.streams.runtime.instance import Instance
-from odradek.streams.runtime.key_placement import has_misplaced_key
-from odradek.streams.runtime.offset_metadata import decode_offset_metadata, encode_offset_metadata
-from odradek.streams.runtime.topology_topics import subtopology_topics
+from odradek.streams.runtime.positions.offset_metadata import decode_offset_metadata, encode_offset_metadata
 from odradek.streams.runtime.worker import Worker
 from odradek.streams.settings import DEAD_LETTER_TOPIC, LATE_TOPIC
 from odradek.streams.topology.nodes import SourceNode

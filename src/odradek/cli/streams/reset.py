@@ -36,7 +36,7 @@ from odradek.toolkit.selection.position import BEGINNING, Position
 
 if TYPE_CHECKING:
     from odradek.streams.runtime.clients import Clients
-    from odradek.streams.runtime.state_directory import LockedDirectory
+    from odradek.streams.runtime.state.state_directory import LockedDirectory
     from odradek.streams.topology.topology import Topology
 
 PLAN_COLUMNS: Final = ("action", "name", "partition", "offset")
@@ -85,8 +85,8 @@ def run(options: argparse.Namespace) -> int:
 def _from_program(options: argparse.Namespace) -> _Application:
     """This also points `options` at the program's cluster."""
     app = load_application(options)
-    from odradek.streams.runtime.state_directory import application_directory
-    from odradek.streams.runtime.topology_topics import subtopology_topics
+    from odradek.streams.runtime.group.topology_topics import subtopology_topics
+    from odradek.streams.runtime.state.state_directory import application_directory
     from odradek.streams.settings import DEAD_LETTER_TOPIC
 
     clients, topology = application_clients(app, options), app.topology()
@@ -121,7 +121,7 @@ async def check_inactive(admin: AdminClient, group_id: str, action: str = "reset
 def locked_state(directory: Path | None, locks: ExitStack, action: str = "reset") -> list[LockedDirectory]:
     if directory is None:
         return []
-    from odradek.streams.runtime.state_directory import try_lock
+    from odradek.streams.runtime.state.state_directory import try_lock
 
     found = []
     for path in sorted(directory.glob("instance-*")):
@@ -190,8 +190,8 @@ async def _used_topics(admin: AdminClient, app: _Application) -> frozenset[str] 
     """An unnamed store can be deployed under another name than the program generates."""
     if app.program is None or app.internal_topics is None:
         return None
-    from odradek.streams.runtime.deployment_check import DeploymentCheck
-    from odradek.streams.runtime.topology_topics import subtopology_topics
+    from odradek.streams.runtime.checks.deployment_check import DeploymentCheck
+    from odradek.streams.runtime.group.topology_topics import subtopology_topics
 
     topology, clients = app.program
     parts = subtopology_topics((await DeploymentCheck(topology, clients, admin).compare_stores()).topology, clients.settings)

@@ -17,7 +17,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, final
 
-from odradek.streams.runtime.state_directory import LockedDirectory, try_lock
+from odradek.streams.runtime.state.state_directory import LockedDirectory, try_lock
 
 # Earlier releases have other prefixes, and do not lock their folders.
 _PREFIX: Final = "odradek-sql-temp-"

@@ -18,8 +18,8 @@ from odradek.streams.settings import CLIENT_ID, StreamsSettings
 
 if TYPE_CHECKING:
     from odradek.streams.runtime.cohort import Cohorts
+    from odradek.streams.runtime.group.write_lease import WriteLease
     from odradek.streams.runtime.time_sharing import TimeAccount
-    from odradek.streams.runtime.write_lease import WriteLease
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -8,7 +8,7 @@ from typing import Final
 
 from odradek.client import AdminClient, ClientError, TopicPartition
 from odradek.streams.runtime.clients import Clients
-from odradek.streams.runtime.state_directory import StateDirectory
+from odradek.streams.runtime.state.state_directory import StateDirectory
 from odradek.streams.runtime.task_set import TaskSet
 from odradek.streams.settings import PURGE_INTERVAL_MS, STATE_CLEANUP_DELAY_MS
 

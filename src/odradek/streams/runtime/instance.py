@@ -24,10 +24,10 @@ from odradek.services.core.progress import PartPositions
 from odradek.streams.assignment.task_id import HostInfo
 from odradek.streams.assignment.user_data import PartitionsByHost
 from odradek.streams.runtime.clients import Clients, Environment
-from odradek.streams.runtime.membership import TaskAssignment
-from odradek.streams.runtime.state_directory import StateDirectory
+from odradek.streams.runtime.group.membership import TaskAssignment
+from odradek.streams.runtime.state.state_directory import StateDirectory
+from odradek.streams.runtime.state.task_state import database_kind
 from odradek.streams.runtime.status import State, WorkerStatus, combined_state
-from odradek.streams.runtime.task_state import database_kind
 from odradek.streams.runtime.worker import Worker
 from odradek.streams.runtime.worker_process import WorkerProcess
 from odradek.streams.runtime.worker_supervisor import WorkerSupervisor

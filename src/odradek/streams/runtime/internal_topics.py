@@ -28,8 +28,8 @@ from odradek.streams.assignment.topology_change import (
     store_name,
     unused_topics,
 )
-from odradek.streams.runtime.offset_metadata import decode_offset_metadata
-from odradek.streams.runtime.position_reader import offsets_of_application
+from odradek.streams.runtime.positions.offset_metadata import decode_offset_metadata
+from odradek.streams.runtime.positions.position_reader import offsets_of_application
 from odradek.streams.settings import REPLICATION_FACTOR, TOPOLOGY_CHANGE, StreamsSettings
 from odradek.streams.stores.signatures import SIGNATURE_PREFIX, signature_name
 

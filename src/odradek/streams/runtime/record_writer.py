@@ -36,11 +36,11 @@ from odradek.streams.runtime.batch_scans import with_largest_value
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.error_handling import ErrorHandlers, ProductionError
 from odradek.streams.runtime.future_timestamps import TimestampCorrection, TimestampLimit
-from odradek.streams.runtime.membership import Membership
+from odradek.streams.runtime.group.membership import Membership
+from odradek.streams.runtime.group.write_lease import WriteLease
 from odradek.streams.runtime.oversized_records import size_of, too_large
-from odradek.streams.runtime.retention_markers import RetentionMarkers
+from odradek.streams.runtime.state.retention_markers import RetentionMarkers
 from odradek.streams.runtime.status import WorkerCounters
-from odradek.streams.runtime.write_lease import WriteLease
 from odradek.streams.settings import POLL_MS
 from odradek.streams.stores.store import StoreSpec
 

@@ -11,9 +11,9 @@ from odradek.client.processing.core.finished_offsets import finished_offsets
 from odradek.streams.assignment.task_id import TaskId
 from odradek.streams.records import OutputRecord
 from odradek.streams.runtime.async_operators import AsyncOperators
+from odradek.streams.runtime.checks.join_order_check import JoinOrderCheck
 from odradek.streams.runtime.input_queues import InputQueues
-from odradek.streams.runtime.join_order_check import JoinOrderCheck
-from odradek.streams.runtime.offset_metadata import (
+from odradek.streams.runtime.positions.offset_metadata import (
     CHANGELOG_END_PREFIX,
     RESET,
     UNKNOWN_TIME,
@@ -23,7 +23,7 @@ from odradek.streams.runtime.offset_metadata import (
     encode_offset_metadata,
     with_finished_offsets,
 )
-from odradek.streams.runtime.task_state import TaskState
+from odradek.streams.runtime.state.task_state import TaskState
 from odradek.streams.stores.signatures import signature_name
 from odradek.streams.watermarks.task_progress import TaskProgress
 

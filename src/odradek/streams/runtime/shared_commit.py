@@ -17,7 +17,7 @@ from typing import Final, final
 
 from odradek.client import ClientError, GroupMembership, OffsetAndMetadata, TopicPartition
 from odradek.client.runtime.signals import Signal, first_of
-from odradek.streams.runtime.history_guard import HistoryGuard, WritesLost
+from odradek.streams.runtime.checks.history_guard import HistoryGuard, WritesLost
 from odradek.streams.runtime.record_writer import RecordWriter
 
 # The transaction starts without the workers that are still awaited if none has arrived for this long.

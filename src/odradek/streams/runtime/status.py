@@ -9,7 +9,7 @@ from enum import Enum
 
 from odradek.client import TopicPartition
 from odradek.streams.assignment.task_id import TaskId
-from odradek.streams.runtime.membership import TaskAssignment
+from odradek.streams.runtime.group.membership import TaskAssignment
 from odradek.streams.topology.topology import Topology
 
 

@@ -14,9 +14,9 @@ from odradek.streams.processors.pacer import Pacer
 from odradek.streams.processors.task import Task
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.error_handling import ErrorHandlers
-from odradek.streams.runtime.local_layout import LocalLayout
-from odradek.streams.runtime.state_directory import StateDirectory
-from odradek.streams.runtime.task_state import TaskState, database_kind
+from odradek.streams.runtime.state.local_layout import LocalLayout
+from odradek.streams.runtime.state.state_directory import StateDirectory
+from odradek.streams.runtime.state.task_state import TaskState, database_kind
 from odradek.streams.settings import CACHE_BYTES, DEFAULT_DSL_STORE, DESERIALIZATION_HANDLER, LATE_TOPIC, MAX_AHEAD_MS, NUM_STREAM_THREADS
 from odradek.streams.stores.backend import Backend
 from odradek.streams.stores.store import StateStore, StoreSpec

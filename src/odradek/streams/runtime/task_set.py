@@ -27,22 +27,22 @@ from odradek.streams.assignment.topology_change import IncompatibleTopology
 from odradek.streams.assignment.user_data import RUNNING
 from odradek.streams.edits.deployed import REBUILDING
 from odradek.streams.edits.holders import list_holders
-from odradek.streams.runtime.changelog_reader import ChangelogReader, Replica
+from odradek.streams.runtime.checks.growth_guard import GrowthGuard
+from odradek.streams.runtime.checks.partitioner_check import PartitionerCheck
 from odradek.streams.runtime.clients import Clients
-from odradek.streams.runtime.growth_guard import GrowthGuard
+from odradek.streams.runtime.group.membership import Membership, TaskAssignment
 from odradek.streams.runtime.input_queues import by_partition
 from odradek.streams.runtime.internal_topics import report_incompatibility
-from odradek.streams.runtime.membership import Membership, TaskAssignment
-from odradek.streams.runtime.offset_metadata import FIRST_COUNT, GIVEN_START, SKIPPED, decode_offset_metadata
-from odradek.streams.runtime.partitioner_check import PartitionerCheck
-from odradek.streams.runtime.position_topic import PositionTopic
+from odradek.streams.runtime.positions.offset_metadata import FIRST_COUNT, GIVEN_START, SKIPPED, decode_offset_metadata
+from odradek.streams.runtime.positions.position_topic import PositionTopic
+from odradek.streams.runtime.positions.saved_positions import input_deleted
 from odradek.streams.runtime.running_task import RunningTask
-from odradek.streams.runtime.saved_positions import input_deleted
-from odradek.streams.runtime.state_directory import StateDirectory
+from odradek.streams.runtime.state.changelog_reader import ChangelogReader, Replica
+from odradek.streams.runtime.state.state_directory import StateDirectory
+from odradek.streams.runtime.state.store_manifests import update_manifests
+from odradek.streams.runtime.state.task_state import TaskState
 from odradek.streams.runtime.status import TaskStatus
-from odradek.streams.runtime.store_manifests import update_manifests
 from odradek.streams.runtime.task_factory import TaskFactory
-from odradek.streams.runtime.task_state import TaskState
 from odradek.streams.runtime.worker_input import WorkerInput
 from odradek.streams.settings import ADDITIONAL_RETENTION_MS, BUFFERED_RECORDS, MAX_TASK_IDLE_MS
 from odradek.streams.stores.signatures import update_session_gaps, update_signatures

@@ -11,10 +11,10 @@ from odradek.client import AdminClient, ClientError, TopicPartition
 from odradek.streams.assignment.partitions import AssignmentError, TaskLayout
 from odradek.streams.assignment.task_id import TaskId
 from odradek.streams.runtime.clients import Clients
+from odradek.streams.runtime.group.membership import Membership, TaskAssignment
 from odradek.streams.runtime.idle_mode import IdleMode, until_shared_tick
 from odradek.streams.runtime.internal_topics import InternalTopics
-from odradek.streams.runtime.membership import Membership, TaskAssignment
-from odradek.streams.runtime.offset_metadata import decode_offset_metadata
+from odradek.streams.runtime.positions.offset_metadata import decode_offset_metadata
 from odradek.streams.runtime.running_task import RunningTask
 from odradek.streams.runtime.task_set import TaskSet
 from odradek.streams.settings import WATERMARK_INTERVAL_MS

@@ -29,38 +29,38 @@ from odradek.streams.errors import FatalError
 from odradek.streams.processors.pacer import Pacer
 from odradek.streams.processors.timestamps import BROKER_MAX_AHEAD_MS
 from odradek.streams.records import OutputRecord
-from odradek.streams.runtime.changelog_reader import UNCOMMITTED_BYTES_MAX, ChangelogReader
-from odradek.streams.runtime.classic_membership import ClassicMembership
+from odradek.streams.runtime.checks.history_guard import HistoryGuard, WritesLost
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.cohort import SHARED_BYTES_MAX, SHARED_RECORDS_MAX, CohortMember
 from odradek.streams.runtime.error_handling import ErrorHandlers, ensure_dead_letter_topic
 from odradek.streams.runtime.future_timestamps import checked_topics
-from odradek.streams.runtime.global_stores import GlobalStores
+from odradek.streams.runtime.group.classic_membership import ClassicMembership
+from odradek.streams.runtime.group.membership import Membership, ShutdownRequested, TaskAssignment
+from odradek.streams.runtime.group.stall_guard import StallGuard
+from odradek.streams.runtime.group.streams_membership import StreamsMembership
+from odradek.streams.runtime.group.topology_topics import subtopology_topics
+from odradek.streams.runtime.group.write_lease import LeaseRevoked
 from odradek.streams.runtime.handover import Handover, is_sender
-from odradek.streams.runtime.history_guard import HistoryGuard, WritesLost
 from odradek.streams.runtime.housekeeping import purge_repartition_topics, remove_unused_state
 from odradek.streams.runtime.idle_mode import IdleMode
 from odradek.streams.runtime.internal_topics import InternalTopics
-from odradek.streams.runtime.membership import Membership, ShutdownRequested, TaskAssignment
 from odradek.streams.runtime.output_parts import output_parts, size_bytes_of
-from odradek.streams.runtime.position_topic import PositionTopic
+from odradek.streams.runtime.positions.position_topic import PositionTopic
 from odradek.streams.runtime.preloading import Preloading
 from odradek.streams.runtime.record_writer import RecordWriter
 from odradek.streams.runtime.running_task import RunningTask
 from odradek.streams.runtime.shared_commit import Share, SharedCommitFailed
 from odradek.streams.runtime.shared_fetch import Subscription
-from odradek.streams.runtime.stall_guard import StallGuard
-from odradek.streams.runtime.state_directory import StateDirectory
+from odradek.streams.runtime.state.changelog_reader import UNCOMMITTED_BYTES_MAX, ChangelogReader
+from odradek.streams.runtime.state.global_stores import GlobalStores
+from odradek.streams.runtime.state.state_directory import StateDirectory
 from odradek.streams.runtime.status import State, WorkerCounters, WorkerStatus
-from odradek.streams.runtime.streams_membership import StreamsMembership
 from odradek.streams.runtime.task_factory import PartitionCountUnknown, TaskFactory
 from odradek.streams.runtime.task_set import TaskSet
 from odradek.streams.runtime.task_thread import TaskThread, run_in
 from odradek.streams.runtime.time_sharing import TimeSharing
-from odradek.streams.runtime.topology_topics import subtopology_topics
 from odradek.streams.runtime.watermark_exchange import WatermarkExchange
 from odradek.streams.runtime.worker_input import WorkerInput
-from odradek.streams.runtime.write_lease import LeaseRevoked
 from odradek.streams.settings import DEAD_LETTER_TOPIC, GROUP_PROTOCOL, LATE_TOPIC, POLL_MS, TASK_TIMEOUT_MS, UNCAUGHT_RESPONSE
 from odradek.streams.stores.store import StateStore
 from odradek.streams.topology.topology import Topology

@@ -11,10 +11,10 @@ from odradek.base.errors import Misuse
 from odradek.client import ClientError
 from odradek.streams.assignment.partitions import AssignmentError
 from odradek.streams.errors import PositionLost
+from odradek.streams.runtime.checks.deployment_check import DeploymentCheck
 from odradek.streams.runtime.clients import Clients
-from odradek.streams.runtime.deployment_check import DeploymentCheck
-from odradek.streams.runtime.membership import ShutdownRequested
-from odradek.streams.runtime.state_directory import StateDirectory
+from odradek.streams.runtime.group.membership import ShutdownRequested
+from odradek.streams.runtime.state.state_directory import StateDirectory
 from odradek.streams.runtime.status import State, WorkerCounters
 from odradek.streams.runtime.worker import Worker
 from odradek.streams.settings import TASK_TIMEOUT_MS, UNCAUGHT_RESPONSE

@@ -13,7 +13,7 @@ from odradek.streams.errors import StreamsError
 from odradek.streams.processors.node import TaskEnvironment
 from odradek.streams.processors.task import Task
 from odradek.streams.records import RawRecord
-from odradek.streams.runtime.topology_topics import subtopology_topics
+from odradek.streams.runtime.group.topology_topics import subtopology_topics
 from odradek.streams.settings import IDLE_PARTITION_MS, IDLE_TIMEOUT_MS, TIME_RULE, StreamsSettings
 from odradek.streams.topology.topology import Topology
 from odradek.streams.watermarks.group_progress import summarize

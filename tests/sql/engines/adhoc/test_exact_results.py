@@ -14,7 +14,7 @@ from odradek.sql.language.syntax.parameters import bind
 from odradek.sql.language.syntax.parser import parse_statement
 from odradek.sql.language.types.schema import Column, Schema
 from odradek.sql.language.types.sql_types import BIGINT, STRING
-from odradek.sql.serving.postgres.parameter_values import decode_parameter
+from odradek.sql.serving.postgres.wire.parameter_values import decode_parameter
 from odradek.sql.serving.reads.running import run_query
 
 MIDNIGHT_MS = 1_699_920_000_000

@@ -27,7 +27,7 @@ from odradek.sql.language.catalog.model import Upstream
 from odradek.sql.language.rows.change_rows import ChangeRows
 from odradek.sql.runtime.followed import stored_table
 from odradek.sql.serving.reads.declared_source import StateScan
-from odradek.sql.serving.reads.index_reads import choose_index
+from odradek.sql.serving.reads.lookups.index_reads import choose_index
 from odradek.testing import Kafka
 from tests.sql.engines.adhoc.conftest import Cluster
 from tests.sql.language.formats.test_debezium import table

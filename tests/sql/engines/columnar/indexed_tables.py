@@ -19,11 +19,11 @@ from odradek.sql.language.formats.registry import MemoryRegistry
 from odradek.sql.language.functions.registry import Functions
 from odradek.sql.language.syntax.parser import parse_statement
 from odradek.sql.language.types.schema import Schema
-from odradek.sql.serving.reads.access_paths import KeyRead
 from odradek.sql.serving.reads.copy_reads import read_copy
+from odradek.sql.serving.reads.lookups.access_paths import KeyRead
 from odradek.sql.serving.reads.planning import Planner
 from odradek.sql.serving.reads.plans import PlanCache
-from odradek.sql.serving.reads.row_runs import ROWS_MAX, RowRun
+from odradek.sql.serving.reads.rows.row_runs import ROWS_MAX, RowRun
 from tests.sql.engines.columnar.avro_events import Events
 from tests.sql.engines.columnar.test_table_writer import apply, source_of
 

@@ -18,8 +18,8 @@ from odradek import client
 from odradek.base.error_codes import ErrorCode
 from odradek.sql.engines.columnar import column_copy
 from odradek.sql.results import Rows
-from odradek.sql.serving.postgres import column_rows
-from odradek.sql.serving.postgres.messages import message, sized, string
+from odradek.sql.serving.postgres.wire import column_rows
+from odradek.sql.serving.postgres.wire.messages import message, sized, string
 from odradek.sql.serving.reads.tables import Tables
 from odradek.streams.query import store_follower
 from odradek.testing import Kafka

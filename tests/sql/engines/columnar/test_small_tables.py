@@ -4,7 +4,7 @@ import pytest
 
 from odradek.sql.serving.reads.planning import SMALL_TABLE_ROWS_MAX
 from odradek.sql.serving.reads.plans import PlanCache, Route
-from odradek.sql.serving.reads.row_runs import NotSmall
+from odradek.sql.serving.reads.rows.row_runs import NotSmall
 from tests.sql.engines.columnar.indexed_tables import IndexedTable
 from tests.sql.engines.columnar.test_table_indexes import ORDERS
 

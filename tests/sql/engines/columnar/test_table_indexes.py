@@ -14,7 +14,7 @@ from odradek.sql.language.collations.glibc import bundled_keys
 from odradek.sql.language.collations.known import remember
 from odradek.sql.language.types import sql_types as t
 from odradek.sql.language.types.schema import Column
-from odradek.sql.serving.reads.row_runs import NotSmall
+from odradek.sql.serving.reads.rows.row_runs import NotSmall
 from tests.sampling import random_seed
 from tests.sql.engines.columnar import index_queries
 from tests.sql.engines.columnar.avro_events import named

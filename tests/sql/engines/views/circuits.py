@@ -21,7 +21,7 @@ from odradek.sql.language.types.schema import Column, Schema
 from odradek.streams.processors.node import TaskEnvironment
 from odradek.streams.processors.pacer import Pacer
 from odradek.streams.processors.task import Task
-from odradek.streams.runtime.offset_metadata import encode_offset_metadata
+from odradek.streams.runtime.positions.offset_metadata import encode_offset_metadata
 from odradek.streams.testing.driver import TopicRecord
 
 JSON = FormatSpec("JSON")

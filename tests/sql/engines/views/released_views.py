@@ -20,7 +20,7 @@ from pathlib import Path
 from odradek.client import partition_of_key
 from odradek.streams.processors.node import TaskEnvironment
 from odradek.streams.processors.task import Task
-from odradek.streams.runtime.offset_metadata import encode_offset_metadata
+from odradek.streams.runtime.positions.offset_metadata import encode_offset_metadata
 from odradek.streams.testing.driver import TopicRecord
 from tests.sql.engines.views.comparison.cases import Case, Change, Source, View
 from tests.sql.engines.views.comparison.oracle import differences, expected_rows

@@ -11,7 +11,7 @@ from odradek.client import Header
 from odradek.sql.engines.views import held_output
 from odradek.sql.engines.views.operators import input_buffers
 from odradek.sql.engines.views.problems import HELD
-from odradek.streams.runtime.offset_metadata import encode_offset_metadata
+from odradek.streams.runtime.positions.offset_metadata import encode_offset_metadata
 from tests.sampling import random_seed
 from tests.sql.engines.views.circuits import RunningView
 from tests.sql.engines.views.comparison.published import Guard

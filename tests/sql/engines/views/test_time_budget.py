@@ -6,7 +6,7 @@ from types import SimpleNamespace
 from odradek.client import OffsetAndMetadata, TopicPartition
 from odradek.sql.engines.views.problems import ROWS_WAITING, ROWS_WAITING_MAX
 from odradek.sql.runtime.running.view_progress import ViewProgress
-from odradek.streams.runtime.offset_metadata import encode_offset_metadata
+from odradek.streams.runtime.positions.offset_metadata import encode_offset_metadata
 from tests.sql.engines.views.circuits import REPARTITION, RunningView, SlowPacer
 
 EXPLODING = "SELECT id, EXPLODE(ARRAY[1, 2]) AS n FROM a"

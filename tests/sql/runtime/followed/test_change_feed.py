@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from odradek.changes.catalog import TableStatus
 from odradek.sql import subscribe
 from odradek.sql.runtime.followed import change_feed, source_follower
-from odradek.sql.serving.reads import current_rows
-from odradek.sql.serving.reads.followed_rows import FollowedRows
+from odradek.sql.serving.reads.followers import current_rows
+from odradek.sql.serving.reads.followers.followed_rows import FollowedRows
 from odradek.sql.serving.subscriptions import reader, table_commits
 from tests.access.cluster import login
 from tests.sql.runtime.followed.test_followed_tables import platform as platform

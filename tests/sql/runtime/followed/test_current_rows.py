@@ -8,9 +8,9 @@ import pytest
 from odradek.client import ConsumerRecord
 from odradek.sql import connect, subscribe
 from odradek.sql.runtime.followed.change_feed import HistoryLimit
-from odradek.sql.serving.reads import current_rows, following, row_transfers
-from odradek.sql.serving.reads.published_rows import PublishedRows
-from odradek.sql.serving.reads.row_transfers import PageRequest, RowTransfers, WantedRows
+from odradek.sql.serving.reads.followers import current_rows, following, row_transfers
+from odradek.sql.serving.reads.followers.published_rows import PublishedRows
+from odradek.sql.serving.reads.followers.row_transfers import PageRequest, RowTransfers, WantedRows
 from tests.access.cluster import login
 from tests.access.sql_service import sql_service
 from tests.sql.runtime.followed.test_change_feed import decoded as decoded

@@ -5,7 +5,7 @@ import pytest
 
 from odradek.changes.catalog import CatalogProgress, CatalogSequence, CatalogView, SourcePhase
 from odradek.changes.structure import SequenceOptions
-from odradek.sql.serving.postgres import catalog, catalog_cache, catalog_relations
+from odradek.sql.serving.postgres.system_catalog import catalog, catalog_cache, catalog_relations
 from tests.access.cluster import acl, login
 from tests.sql.runtime.databases.scripted_connect import FAR_FUTURE_MS, table
 from tests.sql.runtime.followed.test_followed_tables import platform as platform

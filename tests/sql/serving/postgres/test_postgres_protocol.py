@@ -26,8 +26,8 @@ from odradek.sql.results import Rows
 from odradek.sql.runtime.server.activity import Activity
 from odradek.sql.runtime.server.permissions import Permissions
 from odradek.sql.runtime.server.settings import SqlSettings
-from odradek.sql.serving.postgres.messages import message, sized, string
 from odradek.sql.serving.postgres.server import serving_postgres
+from odradek.sql.serving.postgres.wire.messages import message, sized, string
 from odradek.sql.serving.sessions.transaction import Transaction
 from odradek.web.access.access import Access
 from odradek.web.access.caller import Need

@@ -19,7 +19,7 @@ import pytest
 
 from odradek.sql.serving.reads import planning
 from odradek.sql.serving.reads.plans import PlanCache
-from odradek.sql.serving.reads.row_expressions import NeedsDuckDb
+from odradek.sql.serving.reads.rows.row_expressions import NeedsDuckDb
 from odradek.testing import Kafka
 from tests.sql.serving.reads import statements
 from tests.sql.standard.comparison import postgres

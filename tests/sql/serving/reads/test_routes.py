@@ -10,7 +10,7 @@ import pytest
 from odradek.sql import connect
 from odradek.sql.errors import SqlError
 from odradek.sql.serving.reads import client_queries, plans
-from odradek.sql.serving.reads.row_runs import ROWS_MAX
+from odradek.sql.serving.reads.rows.row_runs import ROWS_MAX
 from odradek.testing import Kafka
 from tests.sampling import random_seed
 from tests.sql.serving.reads.route_comparison import compare_views

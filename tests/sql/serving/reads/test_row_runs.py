@@ -5,7 +5,7 @@ from itertools import repeat
 
 import pytest
 
-from odradek.sql.serving.reads.row_runs import RowRun, TooSlow
+from odradek.sql.serving.reads.rows.row_runs import RowRun, TooSlow
 
 
 def test_a_run_that_is_not_scheduled_keeps_its_route():

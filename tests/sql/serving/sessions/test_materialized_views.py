@@ -205,7 +205,7 @@ def test_a_view_warns_of_reset_source_offsets_and_recovers_deleted_ones(broker, 
 
 
 def test_a_follower_of_a_debezium_table_warns_of_new_partitions(server, broker, topic, monkeypatch):
-    monkeypatch.setattr("odradek.sql.serving.reads.following.PARTITIONS_CHECK_S", 0)
+    monkeypatch.setattr("odradek.sql.serving.reads.followers.following.PARTITIONS_CHECK_S", 0)
     with connect(server.url) as sql, Admin(broker.bootstrap) as admin, Producer(broker.bootstrap) as producer:
         sql.execute(
             f"CREATE TABLE t (id INT PRIMARY KEY, n INT) WITH (KAFKA_TOPIC='{topic}', PARTITIONS=1, FORMAT='JSON', ENVELOPE='DEBEZIUM')"

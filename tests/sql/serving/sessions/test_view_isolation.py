@@ -17,7 +17,7 @@ from odradek.sql.runtime.running.lag_log import REPEAT_S, LagLog
 from odradek.sql.runtime.running.view_progress import BEHIND_S
 from odradek.sql.runtime.server import services
 from odradek.streams.processors.task import Task
-from odradek.streams.runtime.task_state import TaskState
+from odradek.streams.runtime.state.task_state import TaskState
 from odradek.streams.runtime.time_sharing import TimeBudgets, TimeSharing
 from tests.support.polling import TIMEOUT_S, wait_until
 from tests.support.sql_server import sql_server

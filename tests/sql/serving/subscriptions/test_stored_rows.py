@@ -7,7 +7,7 @@ import pytest
 
 from odradek.sql import subscribe
 from odradek.sql.runtime.followed.change_feed import HistoryLimit
-from odradek.sql.serving.reads import current_rows, following, stored_rows
+from odradek.sql.serving.reads.followers import current_rows, following, stored_rows
 from odradek.sql.serving.subscriptions import reader
 from tests.sql.serving.subscriptions.support import Copy, next_batch
 from tests.support.polling import TIMEOUT_S, wait_until

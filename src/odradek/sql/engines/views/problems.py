@@ -19,7 +19,7 @@ from odradek.sql.language.rows.change_rows import copy_warnings
 from odradek.sql.language.types.sql_types import Row
 from odradek.sql.sqlstates import CONDITION_NAMES, DATA_EXCEPTION, sqlstate_of
 from odradek.streams.context import TaskContext
-from odradek.streams.runtime.offset_metadata import RESET, SKIPPED, decode_offset_metadata
+from odradek.streams.runtime.positions.offset_metadata import RESET, SKIPPED, decode_offset_metadata
 
 FAILED: Final = "view:failed"
 UNREADABLE: Final = "view:unreadable"

@@ -14,7 +14,7 @@ from odradek.sql.engines.views.encoding import pack, unpack
 from odradek.sql.engines.views.problems import REREAD
 from odradek.sql.engines.views.state import Section
 from odradek.streams.records import RawRecord
-from odradek.streams.runtime.offset_metadata import RESET
+from odradek.streams.runtime.positions.offset_metadata import RESET
 
 _STARTED: Final = "view:started"
 

@@ -11,7 +11,7 @@ from typing import Final, final
 
 from odradek.sql.engines.columnar.block_files import CopyDirectory, FileBudget
 from odradek.sql.engines.columnar.index_upkeep import IndexBuilder
-from odradek.streams.runtime.state_directory import StateDirectory, application_directory
+from odradek.streams.runtime.state.state_directory import StateDirectory, application_directory
 from odradek.streams.settings import StreamsSettings
 
 _PREFIX: Final = "table-"

@@ -44,7 +44,7 @@ from odradek.sql.runtime.server.settings import QUERIES_FILE
 from odradek.sql.runtime.server.state import Deployment
 from odradek.streams.assignment.task_id import HostInfo
 from odradek.streams.query.model import StoreUnavailable
-from odradek.streams.runtime.state_directory import application_directory
+from odradek.streams.runtime.state.state_directory import application_directory
 from odradek.streams.runtime.worker import Worker
 from odradek.streams.settings import StreamsSettings
 

@@ -12,8 +12,8 @@ from odradek.sql.runtime.server.cluster import Cluster
 from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.state import Deployment
 from odradek.streams import Streams
-from odradek.streams.runtime.position_reader import offsets_of_application
-from odradek.streams.runtime.topology_topics import subtopology_topics
+from odradek.streams.runtime.group.topology_topics import subtopology_topics
+from odradek.streams.runtime.positions.position_reader import offsets_of_application
 from odradek.streams.settings import REPLICATION_FACTOR, StreamsSettings
 from odradek.streams.topology.topology import Topology
 

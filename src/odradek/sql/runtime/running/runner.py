@@ -61,7 +61,7 @@ from odradek.streams.query.routing import Router
 from odradek.streams.query.scans import StoreCodec
 from odradek.streams.runtime.clients import Environment
 from odradek.streams.runtime.instance import Instance
-from odradek.streams.runtime.position_reader import offsets_of_application
+from odradek.streams.runtime.positions.position_reader import offsets_of_application
 from odradek.streams.runtime.status import State as InstanceState
 from odradek.streams.runtime.status import distinct_warnings, dropped_by_reason
 from odradek.streams.runtime.time_sharing import TimeAccount

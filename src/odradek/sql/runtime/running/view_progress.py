@@ -33,7 +33,7 @@ from odradek.sql.language.syntax.formatting import quoted_if_needed
 from odradek.sql.runtime.ddl.view_query import ViewQueryPlan
 from odradek.sql.runtime.running.view_delay import ViewDelay
 from odradek.sql.runtime.server.cluster import Cluster
-from odradek.streams.runtime.offset_metadata import SKIPPED, decode_offset_metadata
+from odradek.streams.runtime.positions.offset_metadata import SKIPPED, decode_offset_metadata
 
 # Readers get a warning if a view may lack records that are older than this.
 BEHIND_S: Final = 30.0

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from odradek.sql.runtime.ddl.view_query import ViewQueryPlan
 from odradek.sql.runtime.server.state import Deployment
-from odradek.streams.runtime.offset_metadata import decode_offset_metadata
+from odradek.streams.runtime.positions.offset_metadata import decode_offset_metadata
 
 MARK_NAME: Final = "sql:failed"
 

@@ -18,7 +18,7 @@ from odradek.security.client_identity import ANONYMOUS
 from odradek.security.sasl.exchange import Accepted, Challenge
 from odradek.security.sasl.scram import ScramExchange
 from odradek.security.sasl.scram_credential import ScramCredential, credential_of
-from odradek.sql.serving.postgres.messages import (
+from odradek.sql.serving.postgres.wire.messages import (
     INSUFFICIENT_PRIVILEGE,
     INVALID_PASSWORD,
     SYSTEM_ERROR,

@@ -29,12 +29,7 @@ from odradek.sql.results import Answer, Rows
 from odradek.sql.runtime.ddl.table_types import check_insertable
 from odradek.sql.runtime.server.settings import OWN_WRITES, SESSION_POSITION
 from odradek.sql.runtime.server.writer import Interruptible
-from odradek.sql.serving.postgres import commands, messages
-from odradek.sql.serving.postgres.catalog import query_catalog
-from odradek.sql.serving.postgres.catalog_activity import process_id_oids
-from odradek.sql.serving.postgres.catalog_cache import CatalogCache
-from odradek.sql.serving.postgres.catalog_functions import Identity
-from odradek.sql.serving.postgres.catalog_relations import source_columns
+from odradek.sql.serving.postgres import commands
 from odradek.sql.serving.postgres.commands import (
     SNAPSHOT_HINT,
     CatalogQuery,
@@ -55,7 +50,6 @@ from odradek.sql.serving.postgres.differences import difference_notices
 from odradek.sql.serving.postgres.enum_casts import has_unknown_cast, with_enum_casts
 from odradek.sql.serving.postgres.guarded_casts import without_unreachable_casts
 from odradek.sql.serving.postgres.home_source import HomeSource
-from odradek.sql.serving.postgres.messages import PostgresError
 from odradek.sql.serving.postgres.parameter_uses import (
     inference_queries,
     text_parameters,
@@ -63,7 +57,23 @@ from odradek.sql.serving.postgres.parameter_uses import (
     with_typed_results,
     with_typed_unnest,
 )
-from odradek.sql.serving.postgres.parameter_values import (
+from odradek.sql.serving.postgres.portal import Portal, Prepared
+from odradek.sql.serving.postgres.prepare_statements import Execute, Prepare
+from odradek.sql.serving.postgres.search_path import SearchPath, collation_of, source_named
+from odradek.sql.serving.postgres.settings import REPORTED, STANDARD_DATABASE, Settings
+from odradek.sql.serving.postgres.source_views import SourceViews
+from odradek.sql.serving.postgres.system_catalog.catalog import query_catalog
+from odradek.sql.serving.postgres.system_catalog.catalog_activity import process_id_oids
+from odradek.sql.serving.postgres.system_catalog.catalog_cache import CatalogCache
+from odradek.sql.serving.postgres.system_catalog.catalog_functions import Identity
+from odradek.sql.serving.postgres.system_catalog.catalog_relations import source_columns
+from odradek.sql.serving.postgres.system_catalog.source_relations import shown_schemas
+from odradek.sql.serving.postgres.tables import PlainTables
+from odradek.sql.serving.postgres.temporary_views import TemporaryViews
+from odradek.sql.serving.postgres.transactions import Transactions
+from odradek.sql.serving.postgres.wire import messages
+from odradek.sql.serving.postgres.wire.messages import PostgresError
+from odradek.sql.serving.postgres.wire.parameter_values import (
     BIGINT_OID,
     BOOLEAN_OID,
     INET_OID_BY_TEXT_OID,
@@ -77,16 +87,7 @@ from odradek.sql.serving.postgres.parameter_values import (
     truth_of,
     widened,
 )
-from odradek.sql.serving.postgres.portal import Portal, Prepared
-from odradek.sql.serving.postgres.prepare_statements import Execute, Prepare
-from odradek.sql.serving.postgres.result_values import postgres_type
-from odradek.sql.serving.postgres.search_path import SearchPath, collation_of, source_named
-from odradek.sql.serving.postgres.settings import REPORTED, STANDARD_DATABASE, Settings
-from odradek.sql.serving.postgres.source_relations import shown_schemas
-from odradek.sql.serving.postgres.source_views import SourceViews
-from odradek.sql.serving.postgres.tables import PlainTables
-from odradek.sql.serving.postgres.temporary_views import TemporaryViews
-from odradek.sql.serving.postgres.transactions import Transactions
+from odradek.sql.serving.postgres.wire.result_values import postgres_type
 from odradek.sql.serving.sessions.session import EngineSession
 from odradek.sql.serving.sessions.transaction import UncommittedRows
 

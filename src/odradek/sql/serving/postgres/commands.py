@@ -18,11 +18,11 @@ from odradek.sql.language.syntax.formatting import string_literal
 from odradek.sql.language.syntax.standard_parser import SESSION_WORDS
 from odradek.sql.language.syntax.tokens import StatementText, Token, scan, tokenize
 from odradek.sql.language.types.sql_types import backquoted
-from odradek.sql.serving.postgres.catalog_tables import TABLE_NAMES
-from odradek.sql.serving.postgres.copy_formats import CopyOptions
 from odradek.sql.serving.postgres.copy_options import copy_options
-from odradek.sql.serving.postgres.messages import NOT_SUPPORTED, SYNTAX_ERROR, PostgresError
 from odradek.sql.serving.postgres.prepare_statements import Execute, Prepare, parse_execute, parse_prepare
+from odradek.sql.serving.postgres.system_catalog.catalog_tables import TABLE_NAMES
+from odradek.sql.serving.postgres.wire.copy_formats import CopyOptions
+from odradek.sql.serving.postgres.wire.messages import NOT_SUPPORTED, SYNTAX_ERROR, PostgresError
 
 # What SHOW lists in the engine's dialect. Any other word names a PostgreSQL setting.
 _LISTINGS: Final = frozenset(

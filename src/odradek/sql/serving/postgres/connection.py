@@ -27,17 +27,18 @@ from odradek.sql.runtime.server.activity import ClientStatus, Session, SessionSt
 from odradek.sql.runtime.server.errors import Forbidden, Interrupted, NotRepeatable, Unauthenticated, Unavailable
 from odradek.sql.runtime.server.permissions import check_login
 from odradek.sql.runtime.server.query_metrics import outcome_of
-from odradek.sql.serving.postgres import commands, messages
+from odradek.sql.serving.postgres import commands
 from odradek.sql.serving.postgres.backend import Backend
-from odradek.sql.serving.postgres.channel import Channel
-from odradek.sql.serving.postgres.column_rows import data_rows
 from odradek.sql.serving.postgres.commands import CopyIn, CopyOut, Fetch
-from odradek.sql.serving.postgres.copy_formats import BINARY_HEADER, BINARY_TRAILER, CopyOptions, CopyWriter
 from odradek.sql.serving.postgres.idle_timeouts import IdleTimeouts
-from odradek.sql.serving.postgres.messages import Body, PostgresError, message, violation
 from odradek.sql.serving.postgres.portal import Portal, Prepared, check_as_described, each_format, row_description, values_encoder
-from odradek.sql.serving.postgres.result_values import column_name
 from odradek.sql.serving.postgres.reused_plans import ReusedPlans
+from odradek.sql.serving.postgres.wire import messages
+from odradek.sql.serving.postgres.wire.channel import Channel
+from odradek.sql.serving.postgres.wire.column_rows import data_rows
+from odradek.sql.serving.postgres.wire.copy_formats import BINARY_HEADER, BINARY_TRAILER, CopyOptions, CopyWriter
+from odradek.sql.serving.postgres.wire.messages import Body, PostgresError, message, violation
+from odradek.sql.serving.postgres.wire.result_values import column_name
 from odradek.sql.sqlstates import ADMIN_SHUTDOWN, sqlstate_of
 
 log = logging.getLogger(__name__)

@@ -14,12 +14,12 @@ from odradek.sql.language.catalog.model import ROWTIME, Source
 from odradek.sql.language.dialect import Dialect
 from odradek.sql.language.syntax.tokens import scan
 from odradek.sql.language.types.schema import Column
-from odradek.sql.serving.postgres import messages
-from odradek.sql.serving.postgres.catalog_relations import star_columns
 from odradek.sql.serving.postgres.commands import CopyIn, stored_name
-from odradek.sql.serving.postgres.copy_formats import BinaryReader, Fields, LineReader
-from odradek.sql.serving.postgres.messages import PostgresError
-from odradek.sql.serving.postgres.parameter_values import INVALID_VALUE_ERRORS, column_decoder
+from odradek.sql.serving.postgres.system_catalog.catalog_relations import star_columns
+from odradek.sql.serving.postgres.wire import messages
+from odradek.sql.serving.postgres.wire.copy_formats import BinaryReader, Fields, LineReader
+from odradek.sql.serving.postgres.wire.messages import PostgresError
+from odradek.sql.serving.postgres.wire.parameter_values import INVALID_VALUE_ERRORS, column_decoder
 
 
 @final

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from odradek.sql.language.syntax.cursor import Cursor
-from odradek.sql.serving.postgres.copy_formats import CopyOptions
-from odradek.sql.serving.postgres.messages import INVALID_VALUE, NOT_SUPPORTED, SYNTAX_ERROR, PostgresError
+from odradek.sql.serving.postgres.wire.copy_formats import CopyOptions
+from odradek.sql.serving.postgres.wire.messages import INVALID_VALUE, NOT_SUPPORTED, SYNTAX_ERROR, PostgresError
 
 _WITH_TEXT: Final = ("DELIMITER", "NULL", "QUOTE", "ESCAPE", "ENCODING")
 _OPTIONS_BY_FORMAT: Final = {

@@ -22,11 +22,18 @@ from odradek.sql.language.types.sql_types import BIGINT, DOUBLE, INTEGER, STRING
 from odradek.sql.runtime.ddl.column_origins import COMPUTED, NUMERIC_OID, Columns, Origin, result_origins
 from odradek.sql.runtime.ddl.relation_origins import RelationOrigins
 from odradek.sql.runtime.server.state import State
-from odradek.sql.serving.postgres.catalog_cache import Same
 from odradek.sql.serving.postgres.home_source import HomeSource
-from odradek.sql.serving.postgres.result_values import BUILT_IN_TYPES, DeclaredColumn, DeclaredType, Encoder, postgres_type, type_modifier
 from odradek.sql.serving.postgres.source_views import SourceViews
-from odradek.sql.serving.postgres.text_to_binary import base_type, binary_array, converter
+from odradek.sql.serving.postgres.system_catalog.catalog_cache import Same
+from odradek.sql.serving.postgres.wire.result_values import (
+    BUILT_IN_TYPES,
+    DeclaredColumn,
+    DeclaredType,
+    Encoder,
+    postgres_type,
+    type_modifier,
+)
+from odradek.sql.serving.postgres.wire.text_to_binary import base_type, binary_array, converter
 from odradek.sql.serving.sessions.session import EngineSession
 
 # The engine's type for each narrower number of PostgreSQL.

@@ -8,9 +8,9 @@ from collections.abc import Callable
 from typing import Final, final
 
 from odradek.sql.runtime.server.activity import Session
-from odradek.sql.serving.postgres import messages
-from odradek.sql.serving.postgres.messages import PostgresError
 from odradek.sql.serving.postgres.settings import Settings
+from odradek.sql.serving.postgres.wire import messages
+from odradek.sql.serving.postgres.wire.messages import PostgresError
 
 # By whether a transaction is open: the setting, and PostgreSQL's SQLSTATE and cause.
 _TIMEOUTS: Final = {

@@ -15,8 +15,8 @@ from odradek.sql.language.syntax.expressions import Cast, Expression, FunctionCa
 from odradek.sql.language.syntax.parameters import NodeT, nodes_of, with_nodes_replaced
 from odradek.sql.language.syntax.queries import AllColumns, Query, Select, SourceRef
 from odradek.sql.language.types.sql_types import STRING, ArrayType
-from odradek.sql.serving.postgres.parameter_values import array_type_of
-from odradek.sql.serving.postgres.result_values import UUID
+from odradek.sql.serving.postgres.wire.parameter_values import array_type_of
+from odradek.sql.serving.postgres.wire.result_values import UUID
 
 
 def text_parameters(tree: Node) -> set[int]:

@@ -9,8 +9,8 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from typing import Final
 
-from odradek.sql.serving.postgres.channel import open_channel
-from odradek.sql.serving.postgres.messages import PostgresError
+from odradek.sql.serving.postgres.wire.channel import open_channel
+from odradek.sql.serving.postgres.wire.messages import PostgresError
 from odradek.web.serving import ServerAddress, TlsFiles, bound_sockets
 
 CANNOT_CONNECT_NOW: Final = "57P03"

@@ -13,10 +13,10 @@ from odradek.sql.language.syntax.expressions import Expression, Literal
 from odradek.sql.language.types.schema import Column
 from odradek.sql.language.types.sql_types import BOOLEAN, BYTES, STRING, Row
 from odradek.sql.results import Rows
-from odradek.sql.serving.postgres import messages
 from odradek.sql.serving.postgres.commands import CatalogQuery, Command
-from odradek.sql.serving.postgres.messages import DATA_EXCEPTION, LIMIT_EXCEEDED, NOT_SUPPORTED, PROTOCOL_VIOLATION, PostgresError
-from odradek.sql.serving.postgres.result_values import ENCODING_ERRORS, Encoder, column_encoder, column_name, result_type
+from odradek.sql.serving.postgres.wire import messages
+from odradek.sql.serving.postgres.wire.messages import DATA_EXCEPTION, LIMIT_EXCEEDED, NOT_SUPPORTED, PROTOCOL_VIOLATION, PostgresError
+from odradek.sql.serving.postgres.wire.result_values import ENCODING_ERRORS, Encoder, column_encoder, column_name, result_type
 
 # Fewer rows are encoded faster one by one.
 _ROWS_BY_COLUMN_MIN: Final = 4

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from odradek.sql.language.syntax.tokens import StatementText, Token
-from odradek.sql.serving.postgres.messages import SYNTAX_ERROR, PostgresError
+from odradek.sql.serving.postgres.wire.messages import SYNTAX_ERROR, PostgresError
 
 _PREPARABLE: Final = ("SELECT", "WITH", "VALUES", "TABLE", "(", "INSERT")
 _PREPARE_USAGE: Final = "expected PREPARE name [(types)] AS, and then a query or INSERT"

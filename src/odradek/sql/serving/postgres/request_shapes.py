@@ -10,7 +10,7 @@ import re
 import struct
 from typing import Final, NamedTuple
 
-from odradek.sql.serving.postgres.messages import INT32
+from odradek.sql.serving.postgres.wire.messages import INT32
 
 # The event loop can afford to parse this much text.
 REQUEST_BYTES_MAX: Final = 2_000

@@ -11,9 +11,9 @@ from odradek.sql.language.syntax.parameters import nodes_of
 from odradek.sql.language.syntax.queries import Query
 from odradek.sql.language.syntax.tokens import scan
 from odradek.sql.language.types.sql_types import Row
-from odradek.sql.serving.postgres.messages import PostgresError
 from odradek.sql.serving.postgres.request_shapes import LITERAL
 from odradek.sql.serving.postgres.slot_values import Reader, literal_of
+from odradek.sql.serving.postgres.wire.messages import PostgresError
 from odradek.sql.serving.reads.plans import Planned
 
 # A line and a column.

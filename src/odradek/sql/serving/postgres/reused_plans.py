@@ -25,14 +25,14 @@ from odradek.sql.language.syntax.tokens import StatementText
 from odradek.sql.language.types.sql_types import Row
 from odradek.sql.results import Rows
 from odradek.sql.runtime.server.settings import OWN_WRITES, TIME_ZONE
-from odradek.sql.serving.postgres import messages
 from odradek.sql.serving.postgres.backend import Backend
 from odradek.sql.serving.postgres.commands import EngineCommand
-from odradek.sql.serving.postgres.messages import Body, PostgresError, message
 from odradek.sql.serving.postgres.portal import Portal, Prepared, each_format, row_description, rows_encoder
 from odradek.sql.serving.postgres.request_shapes import REQUEST_BYTES_MAX, Request, split_request
 from odradek.sql.serving.postgres.request_values import RequestValue, ValueMap, literal_places, parameter_places
 from odradek.sql.serving.postgres.slot_values import literal_reader, parameter_reader
+from odradek.sql.serving.postgres.wire import messages
+from odradek.sql.serving.postgres.wire.messages import Body, PostgresError, message
 from odradek.sql.serving.reads.arguments import Arguments
 from odradek.sql.serving.reads.plans import ReadPlan
 

@@ -24,10 +24,10 @@ from odradek.sql.language.syntax.sql_names import sql_name
 from odradek.sql.language.syntax.tokens import StatementText, Token, scan
 from odradek.sql.language.types.sql_types import backquoted, unfolded
 from odradek.sql.runtime.server.visibility import uses
-from odradek.sql.serving.postgres import messages
 from odradek.sql.serving.postgres.commands import Occurrence, name_occurrences, name_of, stored_name
 from odradek.sql.serving.postgres.home_source import HomeSource
-from odradek.sql.serving.postgres.messages import PostgresError
+from odradek.sql.serving.postgres.wire import messages
+from odradek.sql.serving.postgres.wire.messages import PostgresError
 from odradek.sql.serving.sessions.session import EngineSession
 
 PUBLIC: Final = "public"

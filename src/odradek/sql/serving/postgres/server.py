@@ -16,13 +16,13 @@ from typing import Final, final
 
 from odradek.sql.errors import SqlError
 from odradek.sql.runtime.server.settings import CONNECTIONS_MAX, USER_PERCENT_MAX
-from odradek.sql.serving.postgres import messages
 from odradek.sql.serving.postgres.authentication import Authenticator
 from odradek.sql.serving.postgres.backend import Backend
-from odradek.sql.serving.postgres.catalog_functions import Identity
-from odradek.sql.serving.postgres.channel import STARTUP_BYTES_MAX, Channel, open_channel
 from odradek.sql.serving.postgres.connection import Connection
-from odradek.sql.serving.postgres.messages import INT32, Body, PostgresError, violation
+from odradek.sql.serving.postgres.system_catalog.catalog_functions import Identity
+from odradek.sql.serving.postgres.wire import messages
+from odradek.sql.serving.postgres.wire.channel import STARTUP_BYTES_MAX, Channel, open_channel
+from odradek.sql.serving.postgres.wire.messages import INT32, Body, PostgresError, violation
 from odradek.sql.serving.sessions.session import EngineSession
 from odradek.web.access.access import Access
 from odradek.web.access.caller import Caller

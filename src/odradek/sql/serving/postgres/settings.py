@@ -21,7 +21,7 @@ from odradek.sql.language.dialect import (
 )
 from odradek.sql.language.functions.standard import intervals, timestamps
 from odradek.sql.runtime.server.settings import DATE_ORDER, TIME_ZONE
-from odradek.sql.serving.postgres.messages import INVALID_VALUE, UNKNOWN_OBJECT, PostgresError
+from odradek.sql.serving.postgres.wire.messages import INVALID_VALUE, UNKNOWN_OBJECT, PostgresError
 from odradek.sql.serving.sessions.session import EngineSession
 
 # The release whose catalog and protocol the server imitates. Clients choose their catalog queries by it.

@@ -19,10 +19,10 @@ from odradek.sql.language.syntax.formatting import string_literal
 from odradek.sql.language.syntax.parameters import nodes_of
 from odradek.sql.language.syntax.queries import Query, SourceRef, Subquery
 from odradek.sql.language.types.sql_types import unfolded
-from odradek.sql.serving.postgres.catalog_objects import quoted
 from odradek.sql.serving.postgres.commands import with_plain_strings
 from odradek.sql.serving.postgres.home_source import HomeSource
-from odradek.sql.serving.postgres.messages import NOT_SUPPORTED
+from odradek.sql.serving.postgres.system_catalog.catalog_objects import quoted
+from odradek.sql.serving.postgres.wire.messages import NOT_SUPPORTED
 from odradek.sql.serving.sessions.session import EngineSession
 
 T = TypeVar("T")

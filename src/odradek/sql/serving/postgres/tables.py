@@ -25,10 +25,10 @@ from odradek.sql.runtime.ddl.table_inputs import inputs_comment
 from odradek.sql.runtime.ddl.table_types import label_warnings, types_comment
 from odradek.sql.serving.postgres.commands import stored_name
 from odradek.sql.serving.postgres.definitions import SessionDefinitions
-from odradek.sql.serving.postgres.messages import DUPLICATE_TABLE, NOT_SUPPORTED, UNKNOWN_COLUMN, PostgresError
 from odradek.sql.serving.postgres.result_records import batch_encoder
-from odradek.sql.serving.postgres.result_values import DeclaredColumn
 from odradek.sql.serving.postgres.transactions import Transactions
+from odradek.sql.serving.postgres.wire.messages import DUPLICATE_TABLE, NOT_SUPPORTED, UNKNOWN_COLUMN, PostgresError
+from odradek.sql.serving.postgres.wire.result_values import DeclaredColumn
 from odradek.sql.serving.sessions.session import EngineSession
 
 _CONSTRAINT_WORDS: Final = ("DEFAULT", "UNIQUE", "CHECK", "REFERENCES", "FOREIGN")

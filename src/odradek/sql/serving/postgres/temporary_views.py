@@ -15,7 +15,7 @@ from odradek.sql.language.types.schema import Column
 from odradek.sql.language.types.sql_types import unfolded
 from odradek.sql.results import Answer
 from odradek.sql.serving.postgres.commands import stored_name
-from odradek.sql.serving.postgres.messages import DUPLICATE_TABLE, LIMIT_EXCEEDED, NOT_SUPPORTED, PostgresError
+from odradek.sql.serving.postgres.wire.messages import DUPLICATE_TABLE, LIMIT_EXCEEDED, NOT_SUPPORTED, PostgresError
 from odradek.sql.serving.sessions.session import EngineSession
 
 

@@ -11,10 +11,10 @@ import time
 from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple, final
 
-from odradek.sql.serving.postgres import messages
 from odradek.sql.serving.postgres.commands import Command, TransactionCommand
-from odradek.sql.serving.postgres.messages import PostgresError
 from odradek.sql.serving.postgres.settings import SavedSettings, Settings
+from odradek.sql.serving.postgres.wire import messages
+from odradek.sql.serving.postgres.wire.messages import PostgresError
 from odradek.sql.serving.sessions.transaction import Savepoint, Transaction
 
 SAVEPOINTS_MAX: Final = 1000

@@ -63,23 +63,23 @@ from odradek.sql.runtime.server.state import State
 from odradek.sql.runtime.server.visibility import allows
 from odradek.sql.serving.reads.bound_queries import UsedColumns
 from odradek.sql.serving.reads.clearances import Clearances
-from odradek.sql.serving.reads.current_rows import CurrentRows
 from odradek.sql.serving.reads.database_reads import DatabaseReads, TableWatch
 from odradek.sql.serving.reads.declared_source import StateScan
-from odradek.sql.serving.reads.following import Follower
+from odradek.sql.serving.reads.followers.current_rows import CurrentRows
+from odradek.sql.serving.reads.followers.following import Follower
 from odradek.sql.serving.reads.fresh_reads import FreshReads
-from odradek.sql.serving.reads.index_reads import choose_index, index_layouts
 from odradek.sql.serving.reads.ksqldb_statements import ksqldb_source
+from odradek.sql.serving.reads.lookups.index_reads import choose_index, index_layouts
 from odradek.sql.serving.reads.planning import Planner
 from odradek.sql.serving.reads.plans import PlanCache, Planned, ReadPlan, Route
 from odradek.sql.serving.reads.printing import print_topic
 from odradek.sql.serving.reads.push import PushQuery
 from odradek.sql.serving.reads.query_warnings import QueryWarnings
 from odradek.sql.serving.reads.read_check import ReadCheck
-from odradek.sql.serving.reads.row_plans import Result
-from odradek.sql.serving.reads.row_runs import NotSmall
+from odradek.sql.serving.reads.rows.row_plans import Result
+from odradek.sql.serving.reads.rows.row_runs import NotSmall
+from odradek.sql.serving.reads.rows.small_reads import SmallReads, run_at_hand
 from odradek.sql.serving.reads.running import QueryContext, explain_query, run_query
-from odradek.sql.serving.reads.small_reads import SmallReads, run_at_hand
 from odradek.sql.serving.reads.statement_tables import StatementTables
 from odradek.sql.serving.reads.tables import Tables
 from odradek.sql.serving.reads.view_snapshots import ViewSnapshots

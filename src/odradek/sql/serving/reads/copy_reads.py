@@ -12,10 +12,10 @@ from odradek.sql.engines.columnar.table_layout import ALL_KEYS
 from odradek.sql.engines.columnar.table_snapshot import TableSnapshot
 from odradek.sql.errors import SqlError
 from odradek.sql.language.types.sql_types import Row
-from odradek.sql.serving.reads.access_paths import Access, KeyRead
-from odradek.sql.serving.reads.index_order import read_entries
-from odradek.sql.serving.reads.index_reads import IndexRead
-from odradek.sql.serving.reads.row_runs import NotSmall, TooSlow
+from odradek.sql.serving.reads.lookups.access_paths import Access, KeyRead
+from odradek.sql.serving.reads.lookups.index_order import read_entries
+from odradek.sql.serving.reads.lookups.index_reads import IndexRead
+from odradek.sql.serving.reads.rows.row_runs import NotSmall, TooSlow
 
 
 def read_copy(snapshot: TableSnapshot, access: Access, read: KeyRead | IndexRead, rows_max: int, *, may_verify: bool) -> list[Row]:

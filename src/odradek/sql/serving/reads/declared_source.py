@@ -30,7 +30,7 @@ from odradek.sql.language.functions.values import hashable
 from odradek.sql.language.rows.source_rows import key_reader, query_columns, source_columns, warning_reader
 from odradek.sql.language.types.sql_types import Row
 from odradek.sql.runtime.followed.versions import TableState
-from odradek.sql.serving.reads.index_reads import IndexRead
+from odradek.sql.serving.reads.lookups.index_reads import IndexRead
 from odradek.sql.serving.reads.view_rows import indexed_rows, scanned_ranges
 
 # The memory of one entry in a dictionary.

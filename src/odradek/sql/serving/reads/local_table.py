@@ -10,8 +10,8 @@ from typing import Any, final
 from odradek.sql.engines.columnar.view_copy import stored_row
 from odradek.sql.language.types.sql_types import Row
 from odradek.sql.runtime.running.runner import Running
-from odradek.sql.serving.reads.index_order import read_entries
-from odradek.sql.serving.reads.index_reads import IndexRead
+from odradek.sql.serving.reads.lookups.index_order import read_entries
+from odradek.sql.serving.reads.lookups.index_reads import IndexRead
 from odradek.streams.backends.snapshots import Snapshots
 from odradek.streams.query.store_follower import StorePartition
 from odradek.streams.stores.backend import Backend

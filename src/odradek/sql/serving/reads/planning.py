@@ -23,7 +23,6 @@ from odradek.sql.language.catalog.references import expand_views
 from odradek.sql.language.functions.registry import Functions
 from odradek.sql.language.syntax.parameters import nodes_of, with_fixed_clock
 from odradek.sql.language.syntax.queries import Query, Select, SourceRef
-from odradek.sql.serving.reads.access_paths import StoredTable
 from odradek.sql.serving.reads.bound_queries import (
     BoundQuery,
     BoundTable,
@@ -34,15 +33,16 @@ from odradek.sql.serving.reads.bound_queries import (
     used_columns,
 )
 from odradek.sql.serving.reads.duckdb_plans import new_translation
-from odradek.sql.serving.reads.index_reads import index_layouts
 from odradek.sql.serving.reads.ksqldb_statements import for_binder, ksqldb_source, ksqldb_table, result_columns
 from odradek.sql.serving.reads.light_queries import is_light
-from odradek.sql.serving.reads.lookup_keys import KeyPath
+from odradek.sql.serving.reads.lookups.access_paths import StoredTable
+from odradek.sql.serving.reads.lookups.index_reads import index_layouts
+from odradek.sql.serving.reads.lookups.lookup_keys import KeyPath
 from odradek.sql.serving.reads.plans import PlanCache, Planned, ReadPlan, Route
 from odradek.sql.serving.reads.query_shapes import Shape, filter_shape, may_read_clock, shape_of
-from odradek.sql.serving.reads.row_expressions import NeedsDuckDb
-from odradek.sql.serving.reads.row_plans import RowPlan
-from odradek.sql.serving.reads.row_runs import ROWS_MAX
+from odradek.sql.serving.reads.rows.row_expressions import NeedsDuckDb
+from odradek.sql.serving.reads.rows.row_plans import RowPlan
+from odradek.sql.serving.reads.rows.row_runs import ROWS_MAX
 from odradek.sql.serving.reads.table_scans import TableScan
 
 # What compiled code adds to the size of a plan, for each part of its query and each column of its result.

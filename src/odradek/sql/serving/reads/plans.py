@@ -24,8 +24,8 @@ from odradek.sql.language.types.sql_types import Row
 from odradek.sql.serving.reads.bound_queries import BoundQuery, UsedColumns
 from odradek.sql.serving.reads.duckdb_plans import Translation
 from odradek.sql.serving.reads.query_shapes import Shape
-from odradek.sql.serving.reads.row_plans import RowPlan
-from odradek.sql.serving.reads.row_runs import ROWS_MAX
+from odradek.sql.serving.reads.rows.row_plans import RowPlan
+from odradek.sql.serving.reads.rows.row_runs import ROWS_MAX
 from odradek.sql.serving.reads.table_scans import TableScan
 
 PLANS_MAX: Final = 512

@@ -40,8 +40,8 @@ from odradek.sql.user_threads import UserThread
 from odradek.streams.backends.sqlite import SqliteDatabase
 from odradek.streams.processors.node import TaskEnvironment
 from odradek.streams.processors.task import Task
+from odradek.streams.runtime.checks.join_order_check import JoinOrderCheck
 from odradek.streams.runtime.input_queues import InputQueues, by_partition
-from odradek.streams.runtime.join_order_check import JoinOrderCheck
 from odradek.streams.settings import BUFFERED_RECORDS, CACHE_BYTES, MAX_TASK_IDLE_MS, StreamsSettings
 
 IDLE_S: Final = 1.0

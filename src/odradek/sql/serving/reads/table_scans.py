@@ -35,19 +35,19 @@ from odradek.sql.language.types.sql_types import Row
 from odradek.sql.results import Rows
 from odradek.sql.runtime.followed.versions import TableState
 from odradek.sql.runtime.server.settings import RANGE_SCANS, TABLE_SCANS, SqlSettings
-from odradek.sql.serving.reads import row_runs
-from odradek.sql.serving.reads.access_paths import KeyRead
 from odradek.sql.serving.reads.arguments import Arguments
 from odradek.sql.serving.reads.bound_queries import stored_columns
 from odradek.sql.serving.reads.column_scans import ColumnScan, RowFunction
 from odradek.sql.serving.reads.copy_reads import read_columns
-from odradek.sql.serving.reads.index_ranges import MIRRORED
-from odradek.sql.serving.reads.index_reads import IndexRead
-from odradek.sql.serving.reads.key_ranges import key_range
+from odradek.sql.serving.reads.lookups.access_paths import KeyRead
+from odradek.sql.serving.reads.lookups.index_ranges import MIRRORED
+from odradek.sql.serving.reads.lookups.index_reads import IndexRead
+from odradek.sql.serving.reads.lookups.key_ranges import key_range
 from odradek.sql.serving.reads.projection import Projection, combined
 from odradek.sql.serving.reads.query_shapes import Shape
-from odradek.sql.serving.reads.row_plans import RowPlan
-from odradek.sql.serving.reads.row_runs import RowRun, report_to_current_run
+from odradek.sql.serving.reads.rows import row_runs
+from odradek.sql.serving.reads.rows.row_plans import RowPlan
+from odradek.sql.serving.reads.rows.row_runs import RowRun, report_to_current_run
 from odradek.sql.serving.reads.tables import Tables
 from odradek.sql.serving.reads.view_rows import column_batches, exact_pages, scanned_ranges
 from odradek.sql.serving.reads.view_snapshots import ViewSnapshots

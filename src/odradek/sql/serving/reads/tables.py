@@ -28,9 +28,9 @@ from odradek.sql.runtime.running.runner_base import Runner
 from odradek.sql.runtime.server.errors import Unavailable
 from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.settings import CATCH_UP_MS, PULL_TIMEOUT_MS, STANDBY_READS, SqlSettings
-from odradek.sql.serving.reads.index_reads import IndexRead
-from odradek.sql.serving.reads.key_ranges import ALL_KEYS, ByteRange, KeyRange
 from odradek.sql.serving.reads.local_table import LocalTable
+from odradek.sql.serving.reads.lookups.index_reads import IndexRead
+from odradek.sql.serving.reads.lookups.key_ranges import ALL_KEYS, ByteRange, KeyRange
 from odradek.sql.serving.reads.view_snapshots import ViewSnapshots
 from odradek.streams.assignment.task_id import HostInfo
 from odradek.streams.backends.snapshots import SnapshotUse

@@ -15,8 +15,8 @@ from odradek.sql.engines.columnar.table_snapshot import KeyRanges, TableSnapshot
 from odradek.sql.engines.columnar.view_layout import has_packed_rows
 from odradek.sql.language.types.sql_types import Row
 from odradek.sql.serving.reads.copy_reads import read_columns
-from odradek.sql.serving.reads.index_reads import IndexRead
-from odradek.sql.serving.reads.row_runs import NotSmall
+from odradek.sql.serving.reads.lookups.index_reads import IndexRead
+from odradek.sql.serving.reads.rows.row_runs import NotSmall
 
 # A secondary index is used for this share of a view's rows, within these bounds. A scan of the columns is faster for more.
 _INDEXED_RATIO_MAX: Final = 0.002

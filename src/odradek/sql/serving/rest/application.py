@@ -35,7 +35,7 @@ from odradek.sql.serving.folders.export import export_folder
 from odradek.sql.serving.folders.messages import Folder
 from odradek.sql.serving.folders.planning import plan_folder
 from odradek.sql.serving.folders.trial import with_trial
-from odradek.sql.serving.reads.row_transfers import PageRequest
+from odradek.sql.serving.reads.followers.row_transfers import PageRequest
 from odradek.sql.serving.rest.exchange import DELIMITED, JSON, KSQL_JSON, PROTOBUF, Disconnected, Exchange, decoded
 from odradek.sql.serving.rest.http_errors import BAD_REQUEST, COMMAND_TIMEOUT, QUERY_ENDPOINT, error_json, refusal
 from odradek.sql.serving.rest.inserts import insert_stream

@@ -67,7 +67,7 @@ from odradek.sql.runtime.server.writer import TRIAL_NUMBERS, Change, Interruptib
 from odradek.sql.runtime.sinks.sink_statements import SinkStatements
 from odradek.sql.runtime.sinks.sink_status import SinkStatus
 from odradek.sql.serving.reads.client_queries import ClientQueries
-from odradek.sql.serving.reads.following import with_weight
+from odradek.sql.serving.reads.followers.following import with_weight
 from odradek.sql.serving.reads.fresh_reads import check_position
 from odradek.sql.serving.sessions.assertions import assert_schema, assert_topic
 from odradek.sql.serving.sessions.definitions import Definitions

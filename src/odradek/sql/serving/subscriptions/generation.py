@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.types.schema import Column, Schema
-from odradek.sql.serving.reads.current_rows import catch_up_with_commands
+from odradek.sql.serving.reads.followers.current_rows import catch_up_with_commands
 from odradek.sql.serving.sessions.engine import Engine
 
 

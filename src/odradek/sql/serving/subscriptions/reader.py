@@ -31,10 +31,10 @@ from odradek.sql.runtime.followed.change_feed import HistoryLimit
 from odradek.sql.runtime.followed.table_log import HistoryLost
 from odradek.sql.runtime.server.cluster import as_sql_errors
 from odradek.sql.runtime.server.settings import PUSH_STATE_BYTES
-from odradek.sql.serving.reads.current_rows import HISTORY_FOR_SNAPSHOT
-from odradek.sql.serving.reads.followed_rows import FollowedRows, open_topic
-from odradek.sql.serving.reads.following import PARTITIONS_CHECK_S
-from odradek.sql.serving.reads.published_rows import stable_ends
+from odradek.sql.serving.reads.followers.current_rows import HISTORY_FOR_SNAPSHOT
+from odradek.sql.serving.reads.followers.followed_rows import FollowedRows, open_topic
+from odradek.sql.serving.reads.followers.following import PARTITIONS_CHECK_S
+from odradek.sql.serving.reads.followers.published_rows import stable_ends
 from odradek.sql.serving.reads.push import IDLE_S
 from odradek.sql.serving.reads.statement_tables import unstorable_finding
 from odradek.sql.serving.sessions.engine import Engine

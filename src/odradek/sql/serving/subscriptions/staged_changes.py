@@ -11,7 +11,7 @@ from typing import Final, NamedTuple, final
 from odradek.client import ConsumerRecord
 from odradek.sql.language.rows.change_rows import ChangeRow
 from odradek.sql.language.types.sql_types import Row
-from odradek.sql.serving.reads.followed_rows import BATCH_ROWS, FollowedRows
+from odradek.sql.serving.reads.followers.followed_rows import BATCH_ROWS, FollowedRows
 from odradek.sql.serving.subscriptions.position import Offsets
 from odradek.sql.user_threads import UserThread
 

@@ -17,7 +17,7 @@ from odradek.sql.runtime.running.visible_commits import await_local_commits
 from odradek.sql.runtime.server.cluster import as_sql_errors
 from odradek.sql.runtime.server.permissions import Reads
 from odradek.sql.runtime.server.settings import ALLOW_INCOMPLETE
-from odradek.sql.serving.reads.current_rows import catch_up_with_commands
+from odradek.sql.serving.reads.followers.current_rows import catch_up_with_commands
 from odradek.sql.serving.reads.read_check import ReadCheck
 from odradek.sql.serving.sessions.engine import Engine
 from odradek.sql.serving.sessions.session import EngineSession

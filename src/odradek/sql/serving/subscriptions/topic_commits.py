@@ -11,8 +11,8 @@ from odradek.records.header import BatchHeader
 from odradek.sql.faults import Finding
 from odradek.sql.runtime.followed.table_log import HistoryLost
 from odradek.sql.runtime.server.cluster import Cluster
-from odradek.sql.serving.reads.followed_rows import BATCH_ROWS, OpenTopic
-from odradek.sql.serving.reads.published_rows import PublishedRows
+from odradek.sql.serving.reads.followers.followed_rows import BATCH_ROWS, OpenTopic
+from odradek.sql.serving.reads.followers.published_rows import PublishedRows
 from odradek.sql.serving.reads.push import IDLE_S
 from odradek.sql.serving.subscriptions.commits import FetchedOffsets, KafkaCommits
 from odradek.sql.serving.subscriptions.position import Offsets, has_reached

@@ -14,7 +14,7 @@ from odradek.streams.assignment.partitions import lay_out_tasks
 from odradek.streams.errors import error_handler
 from odradek.streams.processors.node import TaskEnvironment
 from odradek.streams.processors.task import Task
-from odradek.streams.runtime.topology_topics import subtopology_topics
+from odradek.streams.runtime.group.topology_topics import subtopology_topics
 from odradek.streams.settings import StreamsSettings
 from odradek.streams.testing.driver import TopicRecord
 

@@ -14,8 +14,8 @@ from odradek.streams.assignment.partitions import lay_out_tasks
 from odradek.streams.processors.node import TaskEnvironment
 from odradek.streams.processors.pacer import Pacer
 from odradek.streams.processors.task import Task
-from odradek.streams.runtime.offset_metadata import encode_offset_metadata
-from odradek.streams.runtime.topology_topics import subtopology_topics
+from odradek.streams.runtime.group.topology_topics import subtopology_topics
+from odradek.streams.runtime.positions.offset_metadata import encode_offset_metadata
 from odradek.streams.settings import StreamsSettings
 from odradek.streams.testing.driver import TopicRecord
 from tests.sql.engines.views.circuits import SlowPacer

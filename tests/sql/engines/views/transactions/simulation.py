@@ -12,7 +12,7 @@ from odradek.sql.engines.views.problems import has_stored_work, total_counts, wa
 from odradek.sql.testing.engine import MemoryEngine
 from odradek.streams.processors.node import TaskEnvironment
 from odradek.streams.processors.task import Task
-from odradek.streams.runtime.offset_metadata import GIVEN_START, encode_offset_metadata
+from odradek.streams.runtime.positions.offset_metadata import GIVEN_START, encode_offset_metadata
 from odradek.streams.testing.driver import TopicRecord
 from tests.sql.engines.views.circuits import JSON, REPARTITION
 from tests.sql.engines.views.transactions.workload import COLUMNS, TABLES, first_rows, result

@@ -20,7 +20,7 @@ from odradek.sql.language.catalog.model import Source
 from odradek.streams.errors import FatalError
 from odradek.streams.processors.node import NodeContext
 from odradek.streams.records import RawRecord
-from odradek.streams.runtime.offset_metadata import GIVEN_START
+from odradek.streams.runtime.positions.offset_metadata import GIVEN_START
 
 _EVENTS_PER_ITEM: Final = 512
 # The database's time up to which the view has not seen the ids of transactions, and so cannot recognize a repeated one.

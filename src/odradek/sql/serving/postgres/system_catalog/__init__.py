@@ -1,0 +1,1 @@
+"""`pg_catalog`, `information_schema` and PostgreSQL's system functions."""

@@ -1,0 +1,1 @@
+"""The messages of PostgreSQL's protocol, and the text and binary formats of values."""

@@ -1,0 +1,1 @@
+"""Finds the keys and index ranges that spare a read a scan."""

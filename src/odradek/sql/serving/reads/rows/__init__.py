@@ -1,0 +1,1 @@
+"""Row plans, which Python runs on a few rows."""

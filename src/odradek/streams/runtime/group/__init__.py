@@ -1,0 +1,1 @@
+"""A worker's membership in its application's group, with either protocol."""
