@@ -6,7 +6,7 @@ DATA ?= $(CURDIR)/data
 HOST ?= 127.0.0.1
 PORT ?= 9092
 # Workers get files in the order that tests/ordering.py sets. Tests of services wait most of the time, so there are more workers than cores.
-PYTEST_ARGUMENTS ?= -n $(if $(SAMPLE)$(CHANGED),6,3) --dist loadfile --no-loadscope-reorder
+PYTEST_ARGUMENTS ?= -n $(if $(TIER)$(CHANGED),6,3) --dist loadfile --no-loadscope-reorder
 
 ifeq ($(MAKECMDGOALS),test)
 MAKEFLAGS += --jobs=2
@@ -19,11 +19,9 @@ HOT_LIST := src/odradek/compiled_modules.txt
 HOT_SOURCES := $(wildcard $(addsuffix .py,$(addprefix src/,$(subst .,/,$(shell grep -v '^\#' $(HOT_LIST))))))
 COMPILED_FROM := setup.py $(HOT_LIST) $(HOT_SOURCES) $(wildcard src/odradek/*/_*.c)
 SHARED_LIBRARY := $(wildcard src/odradek__mypyc.*.so)
-ifdef SAMPLE
-export ODRADEK_SAMPLE := $(SAMPLE)
+ifdef TIER
+export ODRADEK_TIER := $(TIER)
 endif
-# ROOM is the former name.
-FOLDER := $(ROOM)
 ifdef FOLDER
 # Every folder below tests that has tests in it or below it.
 FOLDERS := $(shell cd tests && find . -name 'test_*.py' | awk -F/ '{ folder = $$2; for (i = 3; i <= NF; i++) { print folder; folder = folder "/" $$i } }' | sort -u)
@@ -32,17 +30,18 @@ GENERATORS := tools.generate_protocol tools.generate_compatibility tools.generat
 # The slowest comes first, so that `make -j2` runs the others alongside it.
 CHECKS := check-types check-types-darwin check-layers check-generated check-format check-lint
 
-.PHONY: help audit docs run test test-fresh known-folder check $(CHECKS) format compile wheel benchmark pure clean
+.PHONY: help audit docs run test test-slow test-fresh known-folder check $(CHECKS) format compile wheel benchmark pure clean
 .DEFAULT_GOAL := help
 
 help:
 	@echo 'make run              install into $(VENV) and start a node at $(HOST):$(PORT), with its data in ./data,'
 	@echo '                      and the registry, Connect, SQL, REST and the console; UP_ARGUMENTS= passes options to odradek up'
 	@echo 'make test             lint, import layers, the fast tests of every package and the README, interpreted (four minutes)'
-	@echo '                      SAMPLE=fixed compiles and runs all checks and the tests of CI, and SAMPLE=all every test'
+	@echo '                      TIER=ci compiles, and runs all checks and the tests of CI'
 	@echo '                      FOLDER=storage or FOLDER=coordinator/group does that for one folder of tests'
-	@echo '                      CHANGED=main runs, unsampled, the tests that the changes since that revision can affect'
-	@echo 'make test-fresh       as CI, but with a fresh seed and another sample of the long searches (FOLDER=)'
+	@echo '                      CHANGED=main runs the tests of both tiers that the changes since that revision can affect'
+	@echo 'make test-slow        every test that CI does not run; it continues where it has stopped, and MINUTES= limits one run'
+	@echo 'make test-fresh       both tiers with a fresh seed (FOLDER=)'
 	@echo 'make search           list the long searches; NAME= runs one, with SEED=, COUNT= and MINUTES='
 	@echo 'make check            formatting, lint, types, import layers and generated files'
 	@echo 'make docs             build the manual as a searchable site in build/site'
@@ -68,8 +67,8 @@ run: $(VENV)/.installed
 	exec $(BIN)/odradek up --all --host '$(HOST)' --port '$(PORT)' --data '$(DATA)' $(UP_ARGUMENTS)
 
 ifdef CHANGED
-ifneq ($(FOLDER)$(SAMPLE),)
-$(error CHANGED= selects the tests itself and runs all of them; omit FOLDER= and SAMPLE=)
+ifneq ($(FOLDER)$(TIER),)
+$(error CHANGED= selects the tests itself and runs all of them; omit FOLDER= and TIER=)
 endif
 # The selection is printed first, so that a wrong revision fails before the build.
 test: $(VENV)/.development
@@ -77,16 +76,16 @@ test: $(VENV)/.development
 	@$(MAKE) --no-print-directory --jobs=2 check
 	@PYTHON='$(abspath $(BIN)/python)' bash tests/system/conformance/setup
 	$(BIN)/python -m tests.changed '$(CHANGED)' --durations=30 --junitxml=build/junit.xml $(PYTEST_ARGUMENTS)
-else ifeq ($(filter-out quick,$(SAMPLE))$(FOLDER),)
+else ifeq ($(filter-out quick,$(TIER))$(FOLDER),)
 # Interpreted, so that a missing, outdated or running build makes no difference.
 test: $(VENV)/.test check-layers check-format check-lint
-	ODRADEK_PURE=1 ODRADEK_SAMPLE=quick $(BIN)/pytest $(PYTEST_ARGUMENTS)
+	ODRADEK_PURE=1 ODRADEK_TIER=quick $(BIN)/pytest $(PYTEST_ARGUMENTS)
 else
 .PHONY: test-setup test-kept test-selected
-test: $(if $(FOLDER),,test-kept) test-selected
+test: $(if $(FOLDER)$(filter slow,$(TIER)),,test-kept) test-selected
 
 # A test that lacks its third-party client or server is skipped with the reason.
-test-setup: known-folder $(VENV)/.compiled $(if $(SAMPLE),check,$(filter-out check-types-darwin,$(CHECKS))) $(if $(FOLDER),,$(VENV)/.collected)
+test-setup: known-folder $(VENV)/.compiled $(if $(TIER),check,$(filter-out check-types-darwin,$(CHECKS))) $(if $(FOLDER),,$(VENV)/.collected)
 ifneq ($(if $(FOLDER),$(filter system%,$(FOLDER)),all),)
 	@PYTHON='$(abspath $(BIN)/python)' bash tests/system/conformance/setup
 endif
@@ -95,11 +94,15 @@ test-kept: test-setup
 	$(BIN)/python -m tests.repeat kept
 
 test-selected: test-setup
-	$(BIN)/pytest --durations=30 --junitxml=build/junit.xml $(PYTEST_ARGUMENTS) $(addprefix tests/,$(FOLDER))
+	$(BIN)/pytest --durations=30 --junitxml=build/junit.xml $(RESUME) $(PYTEST_ARGUMENTS) $(addprefix tests/,$(FOLDER))
 endif
 
+# tests/resuming.py records the files that have passed. A run that reaches MINUTES finishes its running tests, and fails.
+test-slow:
+	@$(MAKE) --no-print-directory test TIER=slow RESUME='--resume=build/passed $(if $(MINUTES),--session-timeout=$(shell echo $$(($(MINUTES) * 60))))'
+
 test-fresh:
-	@$(MAKE) --no-print-directory test SAMPLE=fresh
+	@ODRADEK_SEED=fresh $(MAKE) --no-print-directory test TIER=all
 
 .PHONY: search
 search: | $(BIN)/python
@@ -194,7 +197,7 @@ lock: | $(BIN)/python
 
 dependency-range: $(VENV)/.development
 	@for resolution in lowest-direct highest; do \
-	  $(if $(FOLDER),ODRADEK_SAMPLE=$(or $(SAMPLE),fixed)) tools/dependency_range '$(abspath $(BIN)/uv)' $$resolution $(PYTEST_ARGUMENTS) $(addprefix tests/,$(FOLDER)) || failed=1; \
+	  $(if $(FOLDER),ODRADEK_TIER=$(or $(TIER),ci)) tools/dependency_range '$(abspath $(BIN)/uv)' $$resolution $(PYTEST_ARGUMENTS) $(addprefix tests/,$(FOLDER)) || failed=1; \
 	done; exit $${failed:-0}
 
 pure: $(VENV)/.development

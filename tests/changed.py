@@ -1,4 +1,4 @@
-"""Runs the tests that a change can affect, without sampling. `make test CHANGED=REVISION` calls this.
+"""Runs the tests that a change can affect, from both tiers and with a fresh seed. `make test CHANGED=REVISION` calls this.
 
     python -m tests.changed REVISION [--list] [PYTEST_ARGUMENT ...]
 
@@ -19,7 +19,7 @@ from pathlib import Path, PurePosixPath
 
 import grimp
 
-from tests import sampling
+from tests import sampling, tiers
 
 PROJECT = Path(__file__).resolve().parents[1]
 SOURCE = PurePosixPath("src/odradek")
@@ -185,12 +185,12 @@ def main():
         print(f"  {explanation(target, reasons)}", flush=True)
     for path in changed:
         if str(path) in GLOBAL_FILES:
-            print(f"warning: {path} can affect every test; also run `make test SAMPLE=fixed`", flush=True)
+            print(f"warning: {path} can affect every test; also run `make test TIER=ci`", flush=True)
         elif not is_test_file(path) and not project.has_tests_for(path):
             print(f"warning: no test was found for {path}; if one covers it, add that to tests/covered_paths.toml", flush=True)
     if options.list or not selection:
         return 0
-    environment = os.environ | {sampling.SAMPLE_VARIABLE: sampling.ALL}
+    environment = {sampling.SEED_VARIABLE: sampling.FRESH} | os.environ | {tiers.TIER_VARIABLE: tiers.ALL}
     command = [sys.executable, "-m", "pytest", *pytest_arguments, *map(str, selection)]
     return subprocess.run(command, cwd=PROJECT, env=environment).returncode
 

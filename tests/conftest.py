@@ -5,7 +5,7 @@ reads, so such a run is refused.
 
 A failed test is never run again (`support/setup_retries.py`).
 
-`sampling.py` selects the tests of a run, and `ordering.py` orders them for parallel workers.
+`tiers.py` selects the tests of a run, `sampling.py` seeds them, and `ordering.py` orders them for parallel workers.
 """
 
 from __future__ import annotations
@@ -25,20 +25,22 @@ import pytest
 
 from odradek.base.interpreted import stale_modules
 from odradek.base.structured_log import ROOT_LOGGER_NAME
-from tests import cpu_times, hypothesis_settings, ordering, required, sampling, skips
+from tests import cpu_times, hypothesis_settings, ordering, resuming, sampling, skips, tiers
 from tests.support.setup_retries import SetupRetry
 
 YOUNG_OBJECTS_MAX: Final = 10_000
 
-TESTS: Final = Path(__file__).parent
-# Each of these files starts Apache Kafka several times.
-BESIDE_KAFKA: Final = f"{TESTS}/system/interop/"
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    resuming.pytest_addoption(parser)
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_configure(config: pytest.Config) -> None:
     """Runs before the Hypothesis plugin reads `--hypothesis-seed`."""
-    sampling.configure(config)
+    sampling.configure()
+    tiers.configure(config)
+    resuming.pytest_configure(config)
     load_certificates_on_demand()
     # OpenBLAS's threads spin after each import of NumPy.
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
@@ -56,7 +58,7 @@ def load_certificates_on_demand() -> None:
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    return sampling.is_ignored(config, collection_path) or None
+    return tiers.is_ignored(config, collection_path) or None
 
 
 @pytest.hookimpl(wrapper=True)
@@ -82,18 +84,13 @@ def frozen_survivors():
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    for item in items:
-        if required.is_of_earlier_release(item.nodeid):
-            item.add_marker(pytest.mark.sampled(one_in=4))
-        elif str(item.path).startswith(BESIDE_KAFKA):
-            item.add_marker(pytest.mark.sampled_files(one_in=3))
-    sampling.sample(config, items)
+    tiers.deselect_other_tiers(config, items)
     if "PYTEST_XDIST_WORKER" in os.environ:
         items.sort(key=lambda item: ordering.position(item.nodeid.partition("::")[0]))
 
 
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:
-    """A run takes up to half an hour, so a failure is named immediately."""
+    """A run is long, so a failure is named immediately."""
     if report.failed and "PYTEST_XDIST_WORKER" not in os.environ:
         print(f"\nfailed in its {report.when}: {report.nodeid}", flush=True)
 
@@ -111,8 +108,8 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
         terminalreporter.write_line(f"to repeat: {sampling.SEED_VARIABLE}={seed} pytest {shlex.quote(report.nodeid)}")
         if seed != sampling.FIXED:
             terminalreporter.write_line(f"for tests/kept_seeds.txt: {seed} {report.nodeid}")
-    if sampling.is_sampled(config):
-        terminalreporter.write_line(sampling.summary(config))
+    if tiers.omits_tests(config):
+        terminalreporter.write_line(tiers.summary(config))
 
 
 def pytest_sessionstart(session: pytest.Session) -> None:

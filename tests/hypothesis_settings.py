@@ -10,11 +10,11 @@ import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
-from tests import sampling
+from tests import sampling, tiers
 
-SEED = os.environ.get(sampling.SEED_VARIABLE) or sampling.SAMPLE
-IS_SEARCH = SEED not in (sampling.FIXED, sampling.QUICK)
-GATE_EXAMPLES_MAX = 15 if sampling.SAMPLE == sampling.QUICK else 40
+SEED = os.environ.get(sampling.SEED_VARIABLE) or sampling.FIXED
+IS_SEARCH = SEED != sampling.FIXED
+GATE_EXAMPLES_MAX = 15 if tiers.TIER == tiers.QUICK else 40
 SEARCH_EXAMPLES_MAX = 100
 
 # There is no deadline, because machines differ.
@@ -35,5 +35,5 @@ def pytest_configure(config):
     if IS_SEARCH:
         config.option.hypothesis_seed = config.option.hypothesis_seed or sampling.run_seed()
     else:
-        # Hypothesis has no setting for this. A test in `tests/tooling/test_sampling.py` fails if a new version needs another way.
+        # Hypothesis has no setting for this. A test in `tests/tooling/test_tiers.py` fails if a new version needs another way.
         providers.is_local_module_file = lambda path: False

@@ -7,7 +7,7 @@ overloaded and idle in turn, so the folders are mixed. The longest files start e
 import zlib
 from functools import cache
 
-from tests.sampling import QUICK_SELECTION
+from tests.tiers import QUICK_SELECTION
 
 # Prefixes of the files that take over a minute in CI. build/junit.xml has the durations.
 LONG_FILES = (
@@ -38,7 +38,6 @@ LONG_FILES = (
     "tests/system/integration/test_recipes.py",
     "tests/system/interop/",
     "tests/system/simulation/test_clusters.py",
-    "tests/system/backup/test_restore_drill.py",
     "tests/system/standby/",
     "tests/system/streams/test_processes.py",
     "tests/tooling/test_distribution.py",

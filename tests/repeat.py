@@ -13,7 +13,7 @@ from collections import Counter
 
 import pytest
 
-from tests import sampling
+from tests import sampling, tiers
 
 # The tests that kill real processes under load. In these files, they have the mark `always`.
 KILL_FILES = (
@@ -43,14 +43,14 @@ def collected(paths, marks, keyword):
 
 
 def kill_runs(rounds, keyword):
-    tests = collected(KILL_FILES, sampling.ALWAYS_MARK, keyword) + collected(UNMARKED_KILL_TESTS, f"not {sampling.FILES_MARK}", keyword)
+    tests = collected(KILL_FILES, tiers.ALWAYS_MARK, keyword) + collected(UNMARKED_KILL_TESTS, f"not {tiers.SLOW_MARK}", keyword)
     if not tests:
         sys.exit(f"error: no kill test matches {keyword!r}")
     return [(sampling.fresh_seed(), test) for _ in range(rounds) for test in tests]
 
 
 def kept_runs():
-    return [line.split(maxsplit=1) for line in sampling.entries_of("kept_seeds.txt")]
+    return [line.split(maxsplit=1) for line in tiers.entries_of("kept_seeds.txt")]
 
 
 def run(seed, test):

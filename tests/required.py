@@ -1,8 +1,8 @@
-"""The tests that no sample may omit: the release tests, and those that `required_tests.toml` cites for the manual's claims.
+"""The tests that CI runs however slow they are: the release tests, and those that `required_tests.toml` cites for the manual's claims.
 
 A citation is `tests/x/test_y.py`, `tests/x/test_y.py::test_z`, or one case as `tests/x/test_y.py::test_z[case]`. Each cited function
-runs with at least one case, so the seeds of a long search stay sampled. A release test runs with all of its cases, except that
-those with the data of a release before the last one take turns. Otherwise every release would make CI longer.
+runs with at least one case, so the seeds of a long search stay in the slow tier. A release test runs with all of its cases, except that
+those with the data of a release before the last one are in the slow tier. Otherwise every release would make CI longer.
 """
 
 import re
@@ -41,7 +41,7 @@ def _scopes_of(test_id):
 
 
 def additions(test_ids, kept, cited):
-    """The ids that the sample `kept` lacks. A function without any case gets its first one."""
+    """The ids that the selection `kept` lacks. A function without any case gets its first one."""
     added = {name for name in test_ids if name in cited or (RELEASE_TEST.search(name) and not is_of_earlier_release(name))}
     cases_by_function = defaultdict(list)
     for name in test_ids:

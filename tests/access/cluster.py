@@ -15,7 +15,7 @@ from tests.support.odradek_node import OdradekNode, free_port
 from tests.support.polling import wait_until
 
 # The services are under test, and they do the same on both brokers. A sample repeats only some of the files on Apache Kafka.
-BROKERS = ("odradek", pytest.param("apache-kafka", marks=pytest.mark.sampled_files(one_in=5)))
+BROKERS = ("odradek", pytest.param("apache-kafka", marks=pytest.mark.slow))
 SUPER_USERS = "User:admin;User:service;User:ANONYMOUS"
 _MODULES = "org.apache.kafka.common.security"
 

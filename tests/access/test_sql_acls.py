@@ -29,7 +29,7 @@ from odradek.web.access.settings import AccessSettings
 from tests.access.cluster import acl, login
 from tests.access.sql_service import add_service_user, sql_service
 from tests.registry.registry_server import RegistryServer
-from tests.sampling import SAMPLE, random_seed
+from tests.sampling import random_seed
 from tests.support.polling import TIMEOUT_S, wait_until
 
 TOPICS = ("shop-orders", "shop-totals", "shop-mine", "shop-new")
@@ -278,7 +278,7 @@ def test_every_statement_type_has_a_case():
     assert {type(parse_statement(text, script=True)) for text in texts} == set(Statement.__subclasses__())
 
 
-@pytest.mark.parametrize("rights", ["ALL", "WRITE", *range(8 if SAMPLE == "all" else 1)])
+@pytest.mark.parametrize("rights", ["ALL", "WRITE", 0, *(pytest.param(number, marks=pytest.mark.slow) for number in range(1, 8))])
 def test_sql_allows_what_the_broker_allows_and_reveals_nothing_else(cluster, sql, rights):
     print("seed", seed := random_seed())
     acls = [acl("tester", rights, "*")] if isinstance(rights, str) else random_acls(random.Random(seed))

@@ -33,7 +33,7 @@ fn=(2)
 """
 
 
-@pytest.mark.sampled(one_in=3)
+@pytest.mark.slow
 @pytest.mark.timeout(1200)
 def test_no_count_exceeds_its_recorded_value() -> None:
     recorded = json.loads(RECORDED.read_text())

@@ -240,7 +240,7 @@ def test_trial_and_incomplete_run_are_not_published(results, checkout):
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.sampled_files(one_in=4)
+@pytest.mark.slow
 @pytest.mark.skipif(shutil.which("go") is None or sys.platform != "linux", reason="the benchmark needs Go and Linux")
 def test_every_load_passes_its_checks_after_another_one_has_failed(tmp_path):
     effort = measuring.Effort(time_ratio=0.05, quiet_topics=5, wait_s=300)

@@ -51,7 +51,7 @@ def test_a_source_sends_the_lost_records_again(kafka, tmp_path, own_topic):
         assert {one.value for one in topic.records()} == {b"a", b"b", b"c", b"d"}
 
 
-@pytest.mark.sampled(one_in=3)
+@pytest.mark.slow
 def test_an_exactly_once_source_continues_after_a_restore_that_has_only_fenced_it(kafka, tmp_path):
     topic, lines = kafka.create_topic("lines"), tmp_path / "lines"
     config = {"connector.class": "FileStreamSource", "topic": "lines", "file": str(lines), "value.converter": "StringConverter"}

@@ -113,13 +113,13 @@ def test_overview_reports_drops_and_a_failed_task_and_names_the_query(pipeline, 
 
 
 @pytest.mark.parametrize("path", OTHER_PAGES)
-@pytest.mark.sampled(one_in=5)
+@pytest.mark.slow
 def test_page_has_no_accessibility_violation(page, path):
     assert page.goto(path).ok
     assert accessibility_violations(page) == []
 
 
-@pytest.mark.sampled(one_in=3)
+@pytest.mark.slow
 def test_console_under_a_base_path_and_without_services_marks_what_is_unknown(pipeline):
     with console(pipeline.home, "-b", pipeline.bootstrap, "--base-path", "/kafka/") as url, tab(pipeline.browser, url) as page:
         requested = []

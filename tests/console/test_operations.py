@@ -7,7 +7,7 @@ from odradek.testing import KafkaCluster
 from tests.console.harness import check_command, chromium, click, console, done, fill, tab
 
 
-@pytest.mark.sampled_files(one_in=2)
+@pytest.mark.slow
 def test_broker_is_drained_and_its_outage_is_reported(tmp_path):
     with chromium() as browser, KafkaCluster(3, {"default.replication.factor": 2}) as cluster:
         cluster.create_topic("orders", partitions=3).send("one")

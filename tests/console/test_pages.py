@@ -44,7 +44,7 @@ def service(platform, name, *verb):
 
 
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda one: one.__name__)
-@pytest.mark.sampled(one_in=3)
+@pytest.mark.slow
 def test_core_page(platform, page, scenario):
     # The produce and import forms look up the topic's schemas.
     with service(platform, "registry"):
@@ -95,7 +95,7 @@ def test_records_are_searched_by_sql_condition(platform, page):
         expect(page.locator("[data-slot=status]")).to_contain_text(text)
 
 
-@pytest.mark.sampled(one_in=3)
+@pytest.mark.slow
 def test_share_group_is_listed_with_its_member(platform, page):
     write(platform.kafka.bootstrap, "jobs", [])
     with ShareConsumer(platform.kafka.bootstrap, {"group.id": "workers"}) as consumer:
@@ -106,7 +106,7 @@ def test_share_group_is_listed_with_its_member(platform, page):
         expect(page.get_by_role("region", name="Members")).to_contain_text("jobs 0")
 
 
-@pytest.mark.sampled(one_in=3)
+@pytest.mark.slow
 def test_schemas_are_registered_compared_and_used_for_records(platform, page):
     write(platform.kafka.bootstrap, "orders", [])
     with service(platform, "registry"):
@@ -146,7 +146,7 @@ def test_schemas_are_registered_compared_and_used_for_records(platform, page):
         expect(page.get_by_role("region", name="Affected groups")).to_contain_text("billing")
 
 
-@pytest.mark.sampled(one_in=3)
+@pytest.mark.slow
 def test_connector_is_tried_created_and_its_dlq_retried_without_showing_secrets(platform, page, tmp_path):
     write(platform.kafka.bootstrap, "to-file", ['{"a": 1}', f"not JSON {HOSTILE}"])
     settings = "value.converter.schemas.enable=false\nerrors.tolerance=all\nerrors.deadletterqueue.topic.name=failed\n"
@@ -184,7 +184,7 @@ def test_connector_is_tried_created_and_its_dlq_retried_without_showing_secrets(
         done(page, "Paused out")
 
 
-@pytest.mark.sampled(one_in=3)
+@pytest.mark.slow
 def test_sql_editor_confirms_changes_and_shows_live_rows(platform, page):
     write(platform.kafka.bootstrap, "notes-json", [json.dumps({"text": HOSTILE})])
     with service(platform, "sql", "serve"):
@@ -210,7 +210,7 @@ def test_sql_editor_confirms_changes_and_shows_live_rows(platform, page):
             expect(page.locator("#results")).to_contain_text(text)
 
 
-@pytest.mark.sampled(one_in=3)
+@pytest.mark.slow
 def test_streams_topology_is_drawn(platform, page):
     for topic in ("lines", "counts"):
         write(platform.kafka.bootstrap, topic, [])

@@ -8,7 +8,7 @@ from odradek.testing import KafkaCluster
 from tests.console.harness import HOSTILE, check_command, chromium, click, console, fill, tab
 
 
-@pytest.mark.sampled_files(one_in=2)
+@pytest.mark.slow
 def test_requests_are_traced_and_an_election_is_shown(tmp_path):
     with chromium() as browser, KafkaCluster(3) as cluster:
         cluster.create_topic("orders", partitions=3).send("one")

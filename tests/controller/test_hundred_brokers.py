@@ -79,7 +79,7 @@ class LargeCluster(Cluster):
             assert state.leader_recovery_state == 0, "an unclean election"
 
 
-@pytest.mark.sampled(one_in=4)
+@pytest.mark.slow
 @seeds
 def test_registration_storm_after_a_clean_stop_of_all_brokers(seed):
     cluster = LargeCluster(seed)
@@ -96,7 +96,7 @@ def test_registration_storm_after_a_clean_stop_of_all_brokers(seed):
     cluster.catch_up()
 
 
-@pytest.mark.sampled(one_in=4)
+@pytest.mark.slow
 @seeds
 def test_loss_of_a_rack_leaves_every_partition_two_replicas(seed):
     cluster = LargeCluster(seed)
@@ -112,7 +112,7 @@ def test_loss_of_a_rack_leaves_every_partition_two_replicas(seed):
     assert all(state.has_preferred_leader for state in cluster.partitions())
 
 
-@pytest.mark.sampled(one_in=4)
+@pytest.mark.slow
 @seeds
 def test_rolling_restart_keeps_every_partition_available(seed):
     cluster = LargeCluster(seed)

@@ -126,7 +126,7 @@ def test_guide_prints_what_the_page_shows(pipeline):
         pipeline.run(f"{SOURCE} 'DROP TABLE orders'")
 
 
-@pytest.mark.sampled_files(one_in=3)
+@pytest.mark.slow
 def test_sink_guide_prints_what_the_page_shows(pipeline, tmp_path, monkeypatch):
     if reason := search_node.missing_reason() or clickhouse_engine.missing_reason():
         pytest.skip(reason)

@@ -68,7 +68,7 @@ def read_committed(bootstrap):
     return numbers
 
 
-@pytest.mark.sampled_files(one_in=2)
+@pytest.mark.slow
 @pytest.mark.timeout(8 * START_S_MAX)
 def test_procedures_lose_and_duplicate_nothing(tmp_path, capsys, monkeypatch):
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))

@@ -50,7 +50,7 @@ def test_kafka_python_knows_most_apis() -> None:
     assert len(PAIRS) >= 350
 
 
-@pytest.mark.sampled(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "version"), [pytest.param(*pair, id=f"{pair[0]}-{pair[1]}") for pair in PAIRS])
 def test_kafka_python_reads_and_rewrites_our_bytes(name: str, version: int) -> None:
     entry = CATALOGUE[name]

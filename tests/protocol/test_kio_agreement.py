@@ -76,7 +76,7 @@ def test_kio_knows_every_api_in_every_version() -> None:
     assert missing == newer | {("ProducerSnapshot", 1), ("QuorumStateData", 0), ("QuorumStateData", 1)}
 
 
-@pytest.mark.sampled(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "version"), [pytest.param(*pair, id=f"{pair[0]}-{pair[1]}") for pair in PAIRS])
 def test_kio_has_the_same_fields_in_the_same_order(name: str, version: int) -> None:
     """Equal bytes alone would not notice two neighbours of one type whose names are swapped."""
@@ -91,7 +91,7 @@ def test_kio_has_the_same_fields_in_the_same_order(name: str, version: int) -> N
         assert [plain_name(field) for field in ours] == [plain_name(field) for field in theirs]
 
 
-@pytest.mark.sampled(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "version"), [pytest.param(*pair, id=f"{pair[0]}-{pair[1]}") for pair in PAIRS])
 def test_kio_reads_and_rewrites_our_bytes(name: str, version: int) -> None:
     entry = CATALOGUE[name]

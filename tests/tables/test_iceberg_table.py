@@ -73,7 +73,7 @@ def test_directory_names_its_latest_metadata(tmp_path: Path) -> None:
     assert table.table.metadata_location == f"file://{metadata}/{(metadata / 'version-hint.text').read_text()}.metadata.json"
 
 
-@pytest.mark.sampled_files(one_in=3)
+@pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_duckdb_reads_the_table_from_its_files_alone(tmp_path: Path) -> None:
     """As docs/tables.md has it. pip may have to bring DuckDB and its extension."""

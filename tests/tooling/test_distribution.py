@@ -42,7 +42,7 @@ def repository(tmp_path):
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.sampled(one_in=5)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("installer", "source", "extras"),
     [

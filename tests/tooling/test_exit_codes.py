@@ -23,7 +23,7 @@ PARTS = {
 }
 
 
-@pytest.mark.sampled(one_in=5)
+@pytest.mark.slow
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("part", PARTS)
 def test_commands_keep_the_exit_codes_of_the_last_release(part, tmp_path):

@@ -26,7 +26,7 @@ def doubled(number: i64) -> i64:
     return number + number
 """
 
-pytestmark = pytest.mark.sampled(one_in=2)
+pytestmark = pytest.mark.slow
 needs_compiler = pytest.mark.skipif(shutil.which("cc") is None, reason="there is no C compiler")
 
 

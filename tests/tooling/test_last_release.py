@@ -28,7 +28,7 @@ PARTS = {
 }
 
 
-@pytest.mark.sampled(one_in=5)
+@pytest.mark.slow
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("part", PARTS)
 def test_public_tests_of_the_last_release_pass(part):

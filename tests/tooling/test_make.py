@@ -18,7 +18,7 @@ pytestmark = pytest.mark.skipif(shutil.which("make") is None, reason="there is n
 
 def planned(*arguments: str, goal: str = "test") -> subprocess.CompletedProcess[str]:
     # A make above this one would hand down its own folder, and have folders printed.
-    inherited = ("ROOM", "FOLDER", "SAMPLE", "CHANGED", "MAKE", "MFLAGS")
+    inherited = ("FOLDER", "TIER", "RESUME", "CHANGED", "MAKE", "MFLAGS")
     environment = {name: value for name, value in os.environ.items() if not name.startswith(inherited)}
     command = ["make", "-n", goal, *arguments]
     return subprocess.run(command, cwd=PROJECT, env=environment, capture_output=True, text=True, check=False)
@@ -34,13 +34,13 @@ def test_make_test_runs_the_checks_and_one_folder_when_one_is_given(folder: str)
 
 
 def test_only_the_wider_selection_compiles_and_installs_everything(tmp_path) -> None:
-    quick, wider = planned(f"VENV={tmp_path}").stdout, planned(f"VENV={tmp_path}", "SAMPLE=fixed").stdout
+    quick, wider = planned(f"VENV={tmp_path}").stdout, planned(f"VENV={tmp_path}", "TIER=ci").stdout
     slow = [SETUP, "build_ext", "[dev]", "bin/mypy", "tools.generate_protocol", "tests.repeat kept"]
 
     assert [step for step in slow if step in quick] == []
     assert [step for step in [*slow, *CHECKS] if step not in wider] == []
     assert [check for check in CHECKS if check not in quick] == ["mypy"]
-    assert quick.splitlines()[-1].startswith("ODRADEK_PURE=1 ODRADEK_SAMPLE=quick ")
+    assert quick.splitlines()[-1].startswith("ODRADEK_PURE=1 ODRADEK_TIER=quick ")
 
 
 def test_make_test_runs_the_checks_and_then_the_selection_of_a_change():
@@ -48,7 +48,7 @@ def test_make_test_runs_the_checks_and_then_the_selection_of_a_change():
 
     assert [step for step in [*CHECKS, SETUP] if step not in plan] == []
     assert "-m tests.changed 'v0.6.0' --durations" in plan.splitlines()[-1]
-    assert "omit FOLDER= and SAMPLE=" in planned("CHANGED=main", "FOLDER=raft").stderr
+    assert "omit FOLDER= and TIER=" in planned("CHANGED=main", "FOLDER=raft").stderr
 
 
 def test_make_test_rejects_an_unknown_folder_with_the_list() -> None:
@@ -70,5 +70,8 @@ def test_make_run_does_not_wait_for_the_compiler_when_the_build_is_outdated(tmp_
     assert plan.index("tools/install.py") < plan.index("background_build.py") < plan.index("odradek up --all")
 
 
-def test_former_variable_name_still_works():
-    assert planned("ROOM=raft").stdout == planned("FOLDER=raft").stdout != planned().stdout
+def test_slow_tier_resumes_and_can_be_limited():
+    plan = planned("MINUTES=20", goal="test-slow").stdout
+
+    assert "TIER=slow" in plan
+    assert "--resume=build/passed --session-timeout=1200 " in plan.splitlines()[-1]

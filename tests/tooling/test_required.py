@@ -4,10 +4,10 @@ import os
 
 import pytest
 
-from tests import required, sampling
+from tests import required, tiers
 
 
-def test_sample_gains_release_tests_cited_cases_and_one_case_of_each_cited_function():
+def test_first_tier_gains_release_tests_cited_cases_and_one_case_of_each_cited_function():
     kept = {"a/test_seeds.py::test_search[2]"}
     cited = {"a/test_seeds.py::test_search", "a/test_seeds.py::test_one", "a/test_file.py", "a/test_stores.py::test_store[azure]"}
     gained = [
@@ -25,7 +25,7 @@ def test_sample_gains_release_tests_cited_cases_and_one_case_of_each_cited_funct
     assert required.unmatched([*gained[2:], *kept], cited) == ["a/test_file.py"]
 
 
-def test_only_the_last_release_is_opened_in_every_sample():
+def test_only_the_last_release_is_opened_in_the_first_tier():
     name = "tests/system/interop/test_views_releases.py::test_rows"
     last = [f"{name}[{required.LAST_RELEASE[:7]}]", f"{name}[{required.LAST_RELEASE[:7]}-changelog]"]
     earlier = [f"{name}[d3b563c]", f"{name}[d3b563c-local state]", f"{name}[rocksdb-0b64167]"]
@@ -48,6 +48,6 @@ def test_this_run_has_every_cited_test(request):
     assert [citation for citation in cited if not (required.PROJECT / citation.partition("::")[0]).exists()] == []
 
     names_no_path = request.config.args_source is pytest.Config.ArgsSource.TESTPATHS
-    is_whole_suite = names_no_path and sampling.has_whole_files(request.config) and sampling.SAMPLE != sampling.QUICK
+    is_whole_suite = names_no_path and tiers.has_whole_files(request.config) and tiers.TIER == tiers.CI
     if is_whole_suite and os.environ.get("CI") == "true":
         assert required.unmatched([item.nodeid for item in request.session.items], cited) == []

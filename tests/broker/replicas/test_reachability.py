@@ -90,7 +90,7 @@ async def followers_ignore_the_request(cluster):
         await asyncio.sleep(HANDOVER_S)
 
 
-@pytest.mark.sampled(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "fault", [brief_firewalls, one_follower_is_blocked, followers_reach_no_broker, slow_links, followers_ignore_the_request]
 )

@@ -21,11 +21,12 @@ from odradek.sql import connect
 from odradek.testing import Kafka
 from tests.cli.apply.sql_folders import sql_folder
 from tests.registry.registry_server import RegistryServer
-from tests.sampling import SAMPLE, random_seed
+from tests.sampling import random_seed
 from tests.support.polling import eventually
 from tests.support.sql_server import BROKER_SETTINGS, FAST, sql_server
+from tests.tiers import HAS_SLOW_TESTS
 
-PAIRS = int(os.environ.get("SQL_FOLDER_PAIRS", 50 if SAMPLE == "all" else 1))
+PAIRS = int(os.environ.get("SQL_FOLDER_PAIRS", 50 if HAS_SLOW_TESTS else 1))
 EVENTS = "CREATE STREAM @events (k STRING KEY, n INT) WITH (KAFKA_TOPIC='@in', VALUE_FORMAT='JSON', PARTITIONS=1);\n"
 TOTALS = "CREATE MATERIALIZED VIEW @totals AS SELECT k, SUM(n) AS total FROM @events GROUP BY k;\n"
 COPY = "CREATE STREAM @copy AS SELECT * FROM @events;\n"

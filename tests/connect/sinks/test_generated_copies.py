@@ -24,7 +24,7 @@ from tests.support import database_server, redis_server, search_node
 from tests.support.polling import wait_until
 from tests.support.shared_broker import NO_RETENTION
 
-pytestmark = [pytest.mark.timeout(600), pytest.mark.sampled(one_in=3)]
+pytestmark = [pytest.mark.timeout(600), pytest.mark.slow]
 
 # The source replaces these values, or an index has no form for them. Both warn, which other tests check.
 REPLACED = {"'NaN'", "'Infinity'", "'-Infinity'", "'{{1},{2}}'"}

@@ -123,7 +123,7 @@ def test_a_sink_of_an_earlier_release_keeps_its_format_with_a_warning_until_its_
     assert posted(current_topic) == "2026-03-05"
 
 
-@pytest.mark.sampled(one_in=3)
+@pytest.mark.slow
 @pytest.mark.parametrize("is_stopped", [False, True])
 def test_an_index_follows_a_recreated_topic_and_warns_of_its_former_rows(broker, admin, worker, url, is_stopped):
     name = f"recreated-{is_stopped}".lower()

@@ -261,7 +261,7 @@ def stored_event_offsets(platform):
     return {offset for key, offset in platform.committed("connect-offsets") if key.startswith('["events"')}
 
 
-@pytest.mark.sampled_files(one_in=5)
+@pytest.mark.slow
 @pytest.mark.timeout(1_500)
 def test_platform_continues_on_three_nodes_after_its_folder_is_deleted(tmp_path, monkeypatch):
     seed = random_seed()

@@ -12,7 +12,7 @@ from tests.support.polling import eventually, wait_until
 from tests.support.regions import Process, odradek
 from tests.support.shell_line import output_of, run_line
 
-pytestmark = pytest.mark.sampled_files(one_in=5)
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture

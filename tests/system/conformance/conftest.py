@@ -22,7 +22,7 @@ _OPTION_RECORD: Final = "--record-reference"
 
 
 # What Apache Kafka does stays the same from one run to the next: there it is the scenario that is tested.
-_USUALLY: Final = {APACHE_KAFKA: pytest.param(APACHE_KAFKA, marks=pytest.mark.sampled_files(one_in=5))}
+_USUALLY: Final = {APACHE_KAFKA: pytest.param(APACHE_KAFKA, marks=pytest.mark.slow)}
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -71,7 +71,7 @@ def test_voters_and_advertised_listeners_are_the_dns_names_of_the_pods(tmp_path)
     assert {one["spec"]["selector"].get("statefulset.kubernetes.io/pod-name") for one in of_kind(objects, "Service")} == {None, *found}
 
 
-@pytest.mark.sampled(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", ["SASL_PLAINTEXT", "SASL_SSL"])
 def test_rendered_pods_form_a_cluster_that_survives_a_rolling_restart(protocol, tmp_path):
     objects = render(*(["--set", EVERYTHING, "--set", "metrics.enabled=false"] if protocol == "SASL_SSL" else []))

@@ -41,7 +41,7 @@ def test_compose_file_is_valid(name):
     subprocess.run(["docker-compose", "-f", REPOSITORY / "deploy" / name, "config", "--quiet"], check=True)
 
 
-@pytest.mark.sampled(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("name", PATHS)
 def test_command_of_a_compose_service_serves(name, tmp_path):
     kafka = yaml.safe_load((REPOSITORY / "deploy/compose.yaml").read_text())["services"]["kafka"]

@@ -47,7 +47,7 @@ def test_unchanged_environment_gives_valid_settings(name, tmp_path):
     assert len(node_ids) == len(PUBLISHED[name]["services"])
 
 
-@pytest.mark.sampled(one_in=4)
+@pytest.mark.slow
 @pytest.mark.parametrize("name", PUBLISHED)
 def test_nodes_become_ready_and_serve_records(name, tmp_path):
     tls = mount_secrets(tmp_path)

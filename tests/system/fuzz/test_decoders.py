@@ -42,7 +42,7 @@ def mutated(data: bytes, rng: random.Random) -> bytes:
     return bytes(out)
 
 
-@pytest.mark.sampled(one_in=3)
+@pytest.mark.slow
 def test_decoders_have_one_outcome_for_mutated_messages() -> None:
     """Set ODRADEK_SEED to run another sequence."""
     rng = random.Random(SEED)
@@ -57,7 +57,7 @@ def test_decoders_have_one_outcome_for_mutated_messages() -> None:
     assert 0 < decoded < ROUNDS
 
 
-@pytest.mark.sampled(one_in=3)
+@pytest.mark.slow
 @settings(max_examples=150, suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large])
 @given(st.data(), st.integers(0, 2**32))
 def test_decoders_have_one_outcome_for_mutations_of_filled_messages(data: st.DataObject, seed: int) -> None:
@@ -70,7 +70,7 @@ def test_decoders_have_one_outcome_for_mutations_of_filled_messages(data: st.Dat
         decode_anything(mutated(encoded, rng))
 
 
-@pytest.mark.sampled(one_in=3)
+@pytest.mark.slow
 def test_atheris_finds_nothing_within_a_bounded_run(tmp_path: Path) -> None:
     if atheris_or_none() is None:
         pytest.skip("atheris is not installed: it has no wheel for this platform; the mutations above still ran")

@@ -13,7 +13,7 @@ REPOSITORY = Path(__file__).resolve().parents[3]
 
 
 @pytest.mark.timeout(1_200)
-@pytest.mark.sampled(one_in=4)
+@pytest.mark.slow
 @pytest.mark.parametrize("part", ["recipe.py", "recipe_database.py"])
 @pytest.mark.parametrize("engine", ["flink", "spark"])
 def test_engine_recipe_passes(engine, part):

@@ -12,11 +12,11 @@ from tests.docs.guide_text import fragment_with, guide
 
 REPOSITORY = Path(__file__).resolve().parents[3]
 # The other recipes are the opening examples of guides.
-SAMPLED = pytest.mark.sampled(one_in=2)
+SLOW = pytest.mark.slow
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("recipe", ["dataframes", "dbt", pytest.param("clickhouse", marks=SAMPLED), pytest.param("pubsub", marks=SAMPLED)])
+@pytest.mark.parametrize("recipe", ["dataframes", "dbt", pytest.param("clickhouse", marks=SLOW), pytest.param("pubsub", marks=SLOW)])
 def test_recipe_passes(recipe):
     if recipe == "clickhouse" and shutil.which("clickhouse-server", path=os.environ["PATH"] + ":/usr/sbin") is None:
         pytest.skip("clickhouse-server is not installed")

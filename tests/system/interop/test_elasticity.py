@@ -35,7 +35,7 @@ from tests.system.interop.mixed_cluster import PATIENCE_S, KafkaProcess
 pytestmark = [
     pytest.mark.skipif(missing_reason() is not None, reason=missing_reason() or ""),
     # As for every file in this folder, one run in three includes it.
-    pytest.mark.sampled(one_in=3),
+    pytest.mark.slow,
     pytest.mark.timeout(4 * PATIENCE_S),
 ]
 MIB = 1 << 20

@@ -44,7 +44,7 @@ def _kafka_is_here() -> None:
         pytest.skip(reason)
 
 
-@pytest.mark.sampled(one_in=2)
+@pytest.mark.slow
 @pytest.mark.timeout(SCENARIO_SECONDS_MAX)
 def test_directory_of_odradek_is_taken_over_by_kafka_and_back_after_stops_and_kills(tmp_path: Path) -> None:
     node = OdradekNode(tmp_path, FIRST_SETTINGS)
@@ -95,7 +95,7 @@ def test_directory_of_odradek_is_taken_over_by_kafka_and_back_after_stops_and_ki
     node.stop()
 
 
-@pytest.mark.sampled(one_in=2)
+@pytest.mark.slow
 @pytest.mark.timeout(SCENARIO_SECONDS_MAX)
 def test_directory_of_kafka_is_taken_over_by_odradek_and_back(tmp_path: Path) -> None:
     kafka = ReferenceNode(tmp_path, FIRST_SETTINGS)

@@ -13,7 +13,7 @@ from tests.support.reference_kafka import ReferenceNode, missing_reason
 pytestmark = pytest.mark.skipif(missing_reason() is not None, reason=missing_reason() or "")
 
 
-@pytest.mark.sampled(one_in=4)
+@pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_position_survives_a_restart_and_diverges_at_the_backup(tmp_path):
     node = ReferenceNode(tmp_path)

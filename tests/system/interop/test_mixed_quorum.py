@@ -40,8 +40,8 @@ def _kafka_is_here() -> None:
     [
         pytest.param(KafkaProcess, NodeProcess, id="kafka"),
         pytest.param(NodeProcess, KafkaProcess, id="odradek"),
-        pytest.param(PreviousKafkaProcess, NodeProcess, id="previous-kafka", marks=pytest.mark.sampled(one_in=5)),
-        pytest.param(NodeProcess, PreviousKafkaProcess, id="odradek-among-previous-kafka", marks=pytest.mark.sampled(one_in=5)),
+        pytest.param(PreviousKafkaProcess, NodeProcess, id="previous-kafka", marks=pytest.mark.slow),
+        pytest.param(NodeProcess, PreviousKafkaProcess, id="odradek-among-previous-kafka", marks=pytest.mark.slow),
     ],
 )
 def test_lost_node_of_one_kind_is_replaced_in_a_quorum_of_the_other(

@@ -115,8 +115,8 @@ class Transactions(threading.Thread):
 @pytest.mark.parametrize(
     "kind",
     [
-        pytest.param(ReplaceableNode, id="kafka", marks=pytest.mark.sampled(one_in=5)),
-        pytest.param(PreviousReplaceableNode, id="previous-kafka", marks=pytest.mark.sampled(one_in=5)),
+        pytest.param(ReplaceableNode, id="kafka", marks=pytest.mark.slow),
+        pytest.param(PreviousReplaceableNode, id="previous-kafka", marks=pytest.mark.slow),
     ],
 )
 def test_nodes_are_replaced_by_odradek_and_back_under_load(kind, tmp_path: Path) -> None:
@@ -146,7 +146,7 @@ def test_upgrade_of_the_last_release_under_load(tmp_path: Path) -> None:
         change_under_load(cluster, [node.replace for node in (first, second, second, second, third)])
 
 
-@pytest.mark.sampled(one_in=5)
+@pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_upgrade_keeps_the_feature_levels_until_they_are_raised(tmp_path: Path, capsys) -> None:
     """Node 4 is retired before the upgrade, and leaves its controller registration behind."""

@@ -16,7 +16,7 @@ def test_backup_keeps_its_guarantees_for_any_seed(number):
     assert outcome.failure is None, outcome.scenario()
 
 
-@pytest.mark.sampled(one_in=3)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("event", "plan"),
     [
@@ -39,7 +39,7 @@ def test_scenario_reaches_each_event(event, plan):
     assert outcome.counts.get(event)
 
 
-@pytest.mark.sampled(one_in=3)
+@pytest.mark.slow
 @pytest.mark.parametrize("plant", BROKEN_BY, ids=lambda plant: plant.__name__)
 def test_each_checker_finds_its_planted_bug(plant):
     guarantee, plan = BROKEN_BY[plant]

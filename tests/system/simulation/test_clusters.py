@@ -51,7 +51,7 @@ def test_same_seed_gives_the_same_trace() -> None:
     assert first.digest == second.digest
 
 
-@pytest.mark.sampled(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [2, 3])
 def test_cluster_keeps_its_guarantees_while_disks_stall(seed):
     outcome = SCENARIOS["disks"](seed, SECONDS, 400)

@@ -19,7 +19,7 @@ def test_a_sweep_has_every_crash_point(is_automatic):
         assert {crash_point(seed, stage, round_index) for seed in seeds for round_index in range(ROUNDS)} == set(points)
 
 
-@pytest.mark.sampled(one_in=5)
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [4, 7, 10, 13, 16, 19])
 def test_nothing_is_lost_or_duplicated(seed):
     outcome = simulate_elasticity(seed)
@@ -30,7 +30,7 @@ def test_nothing_is_lost_or_duplicated(seed):
     assert outcome.counts["crashes"] >= 6
 
 
-@pytest.mark.sampled(one_in=3)
+@pytest.mark.slow
 def test_checkers_notice_a_move_that_completes_before_its_target_has_caught_up(monkeypatch):
     complete = PartitionChange._complete_move
 

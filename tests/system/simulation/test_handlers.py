@@ -23,7 +23,7 @@ def test_handlers_keep_their_guarantees(seed):
     assert min(outcome.counts[name] for name in ("records", "dead letters")) > 0, outcome.counts
 
 
-@pytest.mark.sampled(one_in=3)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("target", "name", "replacement", "guarantee"),
     [
@@ -55,7 +55,7 @@ def reversed_batch(self, free_slots, now_s, start=BatchBuilder.start):
     return batch
 
 
-@pytest.mark.sampled(one_in=3)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("target", "name", "replacement", "guarantee"),
     [

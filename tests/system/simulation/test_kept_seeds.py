@@ -12,14 +12,14 @@ from tests.simulator.simulate import SCENARIOS, read_kept_seeds
 
 FOLDER = Path(__file__).parent
 FILE_PREFIX = "kept_seeds_of_"
-# The seeds of the other scenarios take longer, so CI rotates through them.
-UNSAMPLED_SCENARIOS = ("records", "coordinators", "cluster", "cluster-moments", "cluster-coordinators")
+# The seeds of the other scenarios take longer, so they are in the slow tier.
+FAST_SCENARIOS = ("records", "coordinators", "cluster", "cluster-moments", "cluster-coordinators")
 
 
 def kept_cases():
     for path in sorted(FOLDER.glob(f"{FILE_PREFIX}*.txt")):
         scenario = path.stem.removeprefix(FILE_PREFIX)
-        marks = [] if scenario in UNSAMPLED_SCENARIOS else [pytest.mark.sampled(one_in=4)]
+        marks = [] if scenario in FAST_SCENARIOS else [pytest.mark.slow]
         for kept in read_kept_seeds(path):
             yield pytest.param(scenario, kept, id=f"{scenario}-{kept.seed}-{kept.seconds}", marks=marks)
 

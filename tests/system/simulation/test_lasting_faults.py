@@ -8,7 +8,7 @@ from tests.simulator.lasting.faults import FAULTS, slow_disk
 from tests.simulator.lasting.simulation import simulate_lasting_fault
 
 
-@pytest.mark.sampled(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(len(FAULTS)), ids=[fault.name for fault in FAULTS])
 def test_writes_continue_and_a_revocation_holds(seed):
     outcome = simulate_lasting_fault(seed)

@@ -36,7 +36,7 @@ NOT_FOUND = {
 EVERY_NAME = tuple(pytest.param(plant.__name__, marks=NOT_FOUND.get(plant.__name__, ())) for plant in SCENARIO_OF)
 
 
-@pytest.mark.sampled(one_in=3)
+@pytest.mark.slow
 @pytest.mark.timeout(SECONDS_MAX + 30)
 @pytest.mark.parametrize("name", EVERY_NAME if os.environ.get("ODRADEK_PLANTED") == "all" else SAMPLE)
 def test_simulator_finds_the_bug(name: str) -> None:

@@ -17,7 +17,7 @@ SEEDS_PER_TEST = 8
 SECONDS = 6
 
 
-@pytest.mark.sampled(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("first", range(0, SEEDS_COUNT, SEEDS_PER_TEST))
 def test_node_keeps_its_promises_for_any_seed(first: int) -> None:
     crashes_count = 0

@@ -18,7 +18,7 @@ from tests.simulator.machine.filesystem import SimulatedFileSystem
 from tests.simulator.machine.world import World
 from tests.simulator.record_simulation import run_scenario
 
-pytestmark = pytest.mark.sampled(one_in=2)
+pytestmark = pytest.mark.slow
 
 MIB = 1 << 20
 TOPIC = "orders"

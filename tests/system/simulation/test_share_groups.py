@@ -14,7 +14,7 @@ def test_share_group_keeps_its_guarantees(seed):
     assert min(outcome.counts[name] for name in ("records", "redeliveries", "dead letters")) > 0, outcome.counts
 
 
-@pytest.mark.sampled(one_in=3)
+@pytest.mark.slow
 @pytest.mark.timeout(SECONDS_MAX + 30)
 def test_simulator_finds_a_planted_bug():
     assert_found("new_share_leaders_ignore_stored_acknowledgements", 16)

@@ -25,7 +25,7 @@ def test_promoted_standby_is_consistent_and_its_primary_rejoins(switch):
     assert outcome.failure is None, outcome.scenario()
 
 
-@pytest.mark.sampled(one_in=3)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("event", "plan"),
     [
@@ -52,7 +52,7 @@ def test_standby_keeps_its_guarantees_for_any_seed(number):
     assert outcome.failure is None, outcome.scenario()
 
 
-@pytest.mark.sampled(one_in=3)
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", FORMERLY_FAILING_SEEDS)
 def test_formerly_failing_seed_passes(seed):
     outcome = simulate_standby(seed, drawn_plan(seed, seconds=4))
@@ -60,7 +60,7 @@ def test_formerly_failing_seed_passes(seed):
     assert outcome.failure is None, outcome.scenario()
 
 
-@pytest.mark.sampled(one_in=3)
+@pytest.mark.slow
 @pytest.mark.parametrize("plant", BROKEN_BY, ids=lambda plant: plant.__name__)
 def test_each_checker_finds_its_planted_bug(plant):
     guarantee, plan = BROKEN_BY[plant]

@@ -16,7 +16,7 @@ def test_streams_group_keeps_its_guarantees(seed):
     assert min(outcome.counts[name] for name in ("commits", "task handovers")) > 0, outcome.counts
 
 
-@pytest.mark.sampled(one_in=3)
+@pytest.mark.slow
 @pytest.mark.timeout(SECONDS_MAX + 30)
 def test_simulator_finds_a_planted_bug():
     assert_found("tasks_are_assigned_before_they_are_revoked", 16)

@@ -202,7 +202,7 @@ def status(region):
     return json.loads(region.run("standby", "status", "-o", "json"))
 
 
-@pytest.mark.sampled_files(one_in=5)
+@pytest.mark.slow
 @pytest.mark.timeout(1_500)
 def test_platform_continues_after_a_disaster_and_after_the_switch_back(tmp_path, monkeypatch):
     seed = random_seed()

@@ -92,7 +92,7 @@ def test_primary_retires_a_shared_secret_only_after_its_standby(tmp_path):
             assert [files_containing(west.data, password) for password in secret.password_by_user.values()] == [[], []]
 
 
-@pytest.mark.sampled(one_in=2)
+@pytest.mark.slow
 def test_standby_that_missed_a_rotation_cannot_rejoin_with_the_new_password(tmp_path):
     with Region(tmp_path, "east") as east, Region(tmp_path, "west") as west:
         east.start("--secure")
@@ -112,7 +112,7 @@ def test_standby_that_missed_a_rotation_cannot_rejoin_with_the_new_password(tmp_
         assert_copies(east, west, "after")
 
 
-@pytest.mark.sampled(one_in=2)
+@pytest.mark.slow
 def test_standby_with_a_separate_secret_keeps_following_when_it_rotates(tmp_path):
     with Region(tmp_path, "east") as east, Region(tmp_path, "west") as west:
         east.start("--secure")

@@ -76,7 +76,7 @@ def test_services_are_passive_on_a_standby_and_follow_a_planned_switch(tmp_path)
         assert "Kafka was restored" not in west.process.output()
 
 
-@pytest.mark.sampled(one_in=2)
+@pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_secured_standby_with_more_nodes_accepts_the_users_and_acls_of_its_primary(tmp_path):
     (tmp_path / "password").write_text("a long secret\n")
@@ -112,7 +112,7 @@ def test_secured_standby_with_more_nodes_accepts_the_users_and_acls_of_its_prima
         produce(west, "orders", "third\n")
 
 
-@pytest.mark.sampled(one_in=2)
+@pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_topics_get_three_replicas_when_further_machines_join_a_standby(tmp_path):
     with ExitStack() as stack:
@@ -143,7 +143,7 @@ def test_topics_get_three_replicas_when_further_machines_join_a_standby(tmp_path
         assert others[1].run("consume", "orders", "-e") == "first\nsecond\n"
 
 
-@pytest.mark.sampled(one_in=2)
+@pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_restored_backup_of_a_standby_is_promoted_without_stopping_the_primary(tmp_path):
     with Region(tmp_path, "east") as east, Region(tmp_path, "west") as west, Region(tmp_path, "elsewhere") as elsewhere:

@@ -110,7 +110,7 @@ def shop(tmp_path):
     node.kill()
 
 
-@pytest.mark.sampled_files(one_in=4)
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 @in_loop
 async def test_java_and_python_continue_from_each_others_state(shop):

@@ -45,7 +45,7 @@ PARTITION_COUNT = 4
 pytestmark = pytest.mark.timeout(300)
 
 
-@pytest.fixture(scope="module", params=["odradek", pytest.param("apache-kafka", marks=pytest.mark.sampled_files(one_in=4))])
+@pytest.fixture(scope="module", params=["odradek", pytest.param("apache-kafka", marks=pytest.mark.slow)])
 def node(request, tmp_path_factory):
     directory = tmp_path_factory.mktemp("node")
     if request.param == "odradek":
@@ -174,7 +174,7 @@ async def test_a_worker_process_that_fails_ends_the_instance(deployment, command
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
-@pytest.mark.sampled(one_in=2)
+@pytest.mark.slow
 @in_loop
 async def test_memory_stays_bounded_with_state_much_larger_than_the_cache(deployment):
     """The state is 100 MB and the cache 4 MB. No commit is due, so the state is also uncommitted."""
@@ -223,7 +223,7 @@ async def test_counts_are_exact_while_instances_and_the_broker_come_and_go(deplo
     await deployment.check_output()
 
 
-@pytest.mark.sampled(one_in=2)
+@pytest.mark.slow
 @in_loop
 async def test_java_and_python_share_a_group_with_either_as_leader(deployment):
     """The oldest member leads. Java has two threads."""

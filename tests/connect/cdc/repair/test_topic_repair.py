@@ -33,7 +33,7 @@ from tests.console.harness import Session, console
 from tests.registry.registry_server import RegistryServer
 from tests.support.polling import eventually, wait_until
 
-pytestmark = [pytest.mark.timeout(240), pytest.mark.sampled(one_in=3)]
+pytestmark = [pytest.mark.timeout(240), pytest.mark.slow]
 
 MIGRATIONS = {
     "t": "TRUNCATE {0}; INSERT INTO {0} VALUES (2, 7), (20, 7)",

@@ -10,7 +10,7 @@ from tests.connect.sinks.statement.comparison import play, running_targets
 from tests.connect.sinks.statement.watch import EQUAL, SILENT
 from tests.support import database_server, redis_server
 
-pytestmark = [pytest.mark.timeout(1_800), pytest.mark.sampled(one_in=5)]
+pytestmark = [pytest.mark.timeout(1_800), pytest.mark.slow]
 
 # The worker forgets to mark a row as deleted.
 PLANTED_BUG = """

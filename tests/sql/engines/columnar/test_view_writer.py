@@ -140,7 +140,7 @@ def check_lookups(history, relation, rows):
     assert Counter(map(pack, relation.find(by, wanted.values(), names))) == Counter(map(pack, matching)), by
 
 
-@pytest.mark.sampled(one_in=2)
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_blocks")
 @pytest.mark.parametrize("key", [("ID",), ("TEXT", "ID"), ("WEIGHT", "AMOUNT", "ID"), ("LIST", "ID"), (), None], ids=str)
 def test_view_equals_a_dict_after_any_history(tmp_path, caplog, key):

@@ -9,7 +9,7 @@ from tests.sql.engines.maintenance.comparison import run
 from tests.sql.engines.views.comparison.queries import generate
 
 
-@pytest.mark.sampled(one_in=5)
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(12))
 def test_all_methods_agree_with_each_other_and_with_duckdb(seed):
     assert run(generate(seed)[0], Counter()) == []

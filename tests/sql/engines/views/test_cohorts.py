@@ -136,7 +136,7 @@ def test_a_failing_operator_does_not_touch_the_other_views(monkeypatch):
     check(scenario)
 
 
-@pytest.mark.sampled(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("name", NAMES[:2])
 @pytest.mark.parametrize("fault", ["rejects records", "is deleted"])
 def test_a_view_that_cannot_write_aborts_only_one_shared_commit(name, fault):
@@ -161,7 +161,7 @@ def test_a_view_that_cannot_write_aborts_only_one_shared_commit(name, fault):
     assert check(scenario).counts["failed shared commits"] == 1
 
 
-@pytest.mark.sampled(one_in=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("name", NAMES[:2])
 @pytest.mark.parametrize("has_committed", [False, True])
 def test_results_are_exact_when_a_view_is_closed_at_the_end_of_a_shared_commit(monkeypatch, name, has_committed):

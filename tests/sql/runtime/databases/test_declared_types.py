@@ -8,16 +8,17 @@ import psycopg
 import pytest
 
 from odradek.cli.main import main
-from tests.sampling import ALL, SAMPLE, random_seed
+from tests.sampling import random_seed
 from tests.sql.runtime.databases import test_real_databases
 from tests.sql.runtime.databases.test_source_catalog import followed
 from tests.sql.runtime.databases.type_comparison import DOMAINS, PRELUDE, Generator, Relation, catalog_rows, described, prepared
 from tests.support.polling import eventually
+from tests.tiers import HAS_SLOW_TESTS
 
 pytestmark = test_real_databases.pytestmark
 platform = test_real_databases.platform
 
-QUERY_COUNT = int(os.environ.get("ODRADEK_TYPE_QUERIES", "1000" if SAMPLE == ALL else "60"))
+QUERY_COUNT = int(os.environ.get("ODRADEK_TYPE_QUERIES", "1000" if HAS_SLOW_TESTS else "60"))
 QUERIES_PER_VIEW = 15
 
 

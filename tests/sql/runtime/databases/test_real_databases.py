@@ -438,7 +438,7 @@ def test_subscription_to_a_table_has_its_commits_and_a_snapshot_after_a_repair(p
     sql.execute("DROP SOURCE bank")
 
 
-@pytest.mark.sampled(one_in=3)
+@pytest.mark.slow
 def test_exclusions_outlast_a_migration_and_a_new_password(platform):
     script = "CREATE TABLE users (id int PRIMARY KEY, mail text, hash text); INSERT INTO users VALUES (1, 'a', 'PLANTED')"
     database, url = new_database(platform, "guarded", script)

@@ -1,6 +1,6 @@
 """Compares the types that the PostgreSQL port declares with those of a real PostgreSQL, on generated tables, queries and views.
 
-    ODRADEK_SAMPLE=all pytest tests/sql/runtime/databases/test_declared_types.py
+    ODRADEK_TIER=all ODRADEK_SEED=fresh pytest tests/sql/runtime/databases/test_declared_types.py
 
 Each result column must have the same type and modifier in its RowDescription, and each relation the same ones in the catalog.
 """

@@ -9,7 +9,7 @@ from tests.support.database_server import missing_reason
 pytestmark = [pytest.mark.timeout(900), pytest.mark.skipif(missing_reason("postgresql") is not None, reason="PostgreSQL is not installed")]
 
 
-@pytest.mark.sampled(one_in=3)
+@pytest.mark.slow
 def test_every_read_during_writes_equals_the_database_at_one_commit():
     with platform("postgresql") as services:
         counts = History(services, random_seed() % 1_000_000).run(rounds=15, faults=("truncate", "add_column", "new_table"))

@@ -65,7 +65,7 @@ def steady_writes(bootstrap):
         writing.result()
 
 
-@pytest.mark.sampled(one_in=3)
+@pytest.mark.slow
 @pytest.mark.timeout(5 * START_S_MAX)
 def test_all_nodes_are_replaced_under_traffic(run, up):
     """The old nodes have auto-join, so they must not take their votes back."""

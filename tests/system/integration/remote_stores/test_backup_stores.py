@@ -23,7 +23,7 @@ pytest.importorskip("obstore")
 VALUES = [random.Random(number).randbytes(900_000) for number in range(10)]
 
 
-@pytest.fixture(params=["s3", "gs", pytest.param("az", marks=pytest.mark.sampled_files(one_in=3))])
+@pytest.fixture(params=["s3", "gs", pytest.param("az", marks=pytest.mark.slow)])
 def store(request, tmp_path_factory, monkeypatch):
     """The URL and the store options."""
     for name in [name for name in environ if name.startswith(("AWS_", "AZURE_", "GOOGLE_"))]:

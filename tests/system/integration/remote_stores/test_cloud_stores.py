@@ -36,7 +36,7 @@ from odradek.buckets.object_bucket import ObjectBucket
 from tests.support.polling import wait_until
 
 SEGMENTS = 3
-AZURE = pytest.param("azure", marks=pytest.mark.sampled_files(one_in=3))
+AZURE = pytest.param("azure", marks=pytest.mark.slow)
 
 
 class Cloud(NamedTuple):

@@ -97,7 +97,7 @@ def test_exported_topic_is_continued_in_s3(
     assert read == [["a", "b"], ["c"]]
 
 
-@pytest.mark.sampled_files(one_in=3)
+@pytest.mark.slow
 def test_iceberg_table_lies_in_s3(options: Mapping[str, str], monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """`odradek.iceberg.warehouse=s3://...`, with the catalog in a database."""
     name_server(options, monkeypatch)

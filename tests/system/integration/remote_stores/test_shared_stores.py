@@ -26,7 +26,7 @@ COPY_COMMANDS = {
 }
 
 
-@pytest.mark.parametrize("kind", ["fork", pytest.param("restore", marks=pytest.mark.sampled(one_in=3))])
+@pytest.mark.parametrize("kind", ["fork", pytest.param("restore", marks=pytest.mark.slow)])
 def test_copy_changes_nothing_of_its_original_until_it_claims_it(kind, tmp_path, capfd):
     store, warehouse = tmp_path / "store", tmp_path / "warehouse"
     store.mkdir()

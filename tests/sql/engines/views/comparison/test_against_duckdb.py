@@ -24,7 +24,7 @@ def check(seed, mode):
     assert [describe(case.only([one.view]), one) for one in compare(case, mode)] == []
 
 
-@pytest.mark.sampled(one_in=5)
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(30))
 def test_views_equal_duckdb_when_delivery_is_shuffled(seed):
     check(seed, shuffled)
@@ -70,7 +70,7 @@ def test_a_forgotten_second_extreme_is_found_and_shrunk(monkeypatch):
     assert len(small.changes) < len(original.changes)
 
 
-@pytest.mark.sampled(one_in=3)
+@pytest.mark.slow
 def test_a_wrong_result_in_the_topic_is_found(monkeypatch):
     monkeypatch.setattr(Exchange, "doubt", lambda *_: None)
     found = (difference for seed in range(30) for difference in compare(generate(seed)[0], shuffled))
