@@ -3,7 +3,7 @@
 import pytest
 
 from odradek.sql.errors import SqlError
-from odradek.sql.runtime.ddl.upgrades import added_column_notices
+from odradek.sql.runtime.ddl.replacement_rules import added_column_notices
 from odradek.sql.testing.engine import MemoryEngine
 from odradek.streams import StreamsError
 

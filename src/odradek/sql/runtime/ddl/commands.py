@@ -44,12 +44,12 @@ from odradek.sql.runtime.ddl.key_layout import key_notices
 from odradek.sql.runtime.ddl.plain_views import create_plain_view
 from odradek.sql.runtime.ddl.renaming import rename_view
 from odradek.sql.runtime.ddl.repeats import repeated
+from odradek.sql.runtime.ddl.replacement_rules import added_column_notices, check_plan_upgrade, check_source_upgrade
 from odradek.sql.runtime.ddl.replacing import check_rebuildable
 from odradek.sql.runtime.ddl.sinks import fitted_to, new_sink, persistent_plan
 from odradek.sql.runtime.ddl.table_inputs import check_table_swap
 from odradek.sql.runtime.ddl.table_types import with_stored_types
 from odradek.sql.runtime.ddl.topics import topic_to_create
-from odradek.sql.runtime.ddl.upgrades import added_column_notices, check_plan_upgrade, check_source_upgrade
 from odradek.sql.runtime.ddl.view_commands import create_view, suggesting_view
 from odradek.sql.runtime.ddl.view_readers import check_readers_follow, check_used_columns
 

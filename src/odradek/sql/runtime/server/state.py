@@ -36,9 +36,9 @@ from odradek.sql.runtime.ddl.command import Command, command_id
 from odradek.sql.runtime.ddl.commands import plan_command
 from odradek.sql.runtime.ddl.database_sources import DATABASE_STATEMENTS, plan_database_statement
 from odradek.sql.runtime.ddl.database_tables import changed_catalog
+from odradek.sql.runtime.ddl.replacement_rules import outgrown_sources
 from odradek.sql.runtime.ddl.replacing import switched
 from odradek.sql.runtime.ddl.sink_commands import SINK_STATEMENTS, plan_sink_statement
-from odradek.sql.runtime.ddl.upgrades import outgrown_sources
 from odradek.sql.runtime.ddl.view_query import view_plan_of
 from odradek.sql.runtime.server.other_readers import with_detached
 
