@@ -60,11 +60,11 @@ from odradek.connect.worker.fencing import Fencing
 from odradek.connect.worker.letters import LetterBox
 from odradek.connect.worker.membership import GroupMember, Membership, SoleMember
 from odradek.connect.worker.offsets import ConnectorOffsets
-from odradek.connect.worker.position_adoption import adopt_positions
 from odradek.connect.worker.progress import hanging_tasks, retrying_tasks, sink_positions
 from odradek.connect.worker.publishing import Publisher
 from odradek.connect.worker.recent_logs import RecentLogs
 from odradek.connect.worker.status_writer import StatusWriter
+from odradek.connect.worker.upgrades import adopt_positions
 from odradek.connect.worker.worker import Worker
 from odradek.protocol.standby import StandbyStatus
 from odradek.services.core.progress import STALL_S, PartPositions

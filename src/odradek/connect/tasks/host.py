@@ -11,10 +11,10 @@ from odradek.base.identifiers import TopicPartition
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.config_providers import ConfigProviders
 from odradek.connect.core.configs import Config, TaskId
-from odradek.connect.core.former_defaults import with_former_defaults
 from odradek.connect.core.isolation import runs_in_process
 from odradek.connect.core.offset_entries import TableRequest
 from odradek.connect.core.source_offsets import Fields
+from odradek.connect.core.upgrades import with_former_defaults
 from odradek.connect.core.worker_settings import WorkerSettings
 from odradek.connect.plugin.catalog import ConnectorClass
 from odradek.connect.tasks.rest import Rest, Rested

@@ -40,7 +40,6 @@ from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import ConnectError, DependencyFailed, PositionLost, RetriableError, ToleranceExceeded
 from odradek.connect.store.errors import StoreFailed
 from odradek.connect.tasks.host import Host, Signals, TaskPlan
-from odradek.connect.tasks.kept_encodings import KeptEncodings
 from odradek.connect.tasks.missing_topics import MissingTopics
 from odradek.connect.tasks.position_backup import PositionBackup
 from odradek.connect.tasks.record_errors import RecordErrors
@@ -49,6 +48,7 @@ from odradek.connect.tasks.sink_differences import SinkDifferences
 from odradek.connect.tasks.sink_inputs import SinkInputs
 from odradek.connect.tasks.sink_substitutes import SinkSubstitutes
 from odradek.connect.tasks.stall import Stall
+from odradek.connect.tasks.upgrades import KeptEncodings
 from odradek.security.acl import AclOperation
 from odradek.services.cluster_role import is_lossless_between
 

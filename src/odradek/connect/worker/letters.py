@@ -23,9 +23,9 @@ from odradek.connect.client_settings import ClientSettings
 from odradek.connect.converters.choice import converter_for
 from odradek.connect.core.configs import Config
 from odradek.connect.core.connector_settings import LETTERS_TOPIC, SinkSettings
-from odradek.connect.core.former_defaults import with_former_defaults
 from odradek.connect.core.isolation import calls_in_process
 from odradek.connect.core.letters import NAME_PREFIX, RANGES_MAX, Letter, Marks, letter_of
+from odradek.connect.core.upgrades import with_former_defaults
 from odradek.connect.launching.task_process import call_in_process
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import ConnectError

@@ -19,7 +19,6 @@ from odradek.connect.cdc.common.envelope import ChangeEvents, table_topic
 from odradek.connect.cdc.common.incremental import UnreadableTable
 from odradek.connect.cdc.repair.added_columns import AddedColumns, Constant
 from odradek.connect.cdc.repair.announcements import Announced, Announcements
-from odradek.connect.cdc.repair.kept_types import may_have_kept_types
 from odradek.connect.cdc.repair.missing_value_encoding import constants_of
 from odradek.connect.cdc.repair.narrowing import has_other_columns, new_constants, scope_of_change, scope_of_columns
 from odradek.connect.cdc.repair.outlines import Outline, Outlines, Sighting
@@ -28,6 +27,7 @@ from odradek.connect.cdc.repair.scope import DEFAULTS, Scope
 from odradek.connect.cdc.repair.state import KEPT_TYPES, LOG_GAP, OLDER_TOPIC, TABLE, Phase, TableState, digests
 from odradek.connect.cdc.repair.topics import TopicInfo, Topics
 from odradek.connect.cdc.repair.turns import Output
+from odradek.connect.cdc.repair.upgrades import may_have_kept_types
 from odradek.connect.core.offset_entries import entries, partition_of
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.data.record import ConnectRecord

@@ -22,7 +22,7 @@ from odradek.sql.language.binder.label_terms import labels_of_column
 from odradek.sql.language.binder.queries import Binder, reads
 from odradek.sql.language.codegen.compiler import compile_value
 from odradek.sql.language.database_types.casts import UnknownLabel
-from odradek.sql.language.database_types.released_faults import released_fault
+from odradek.sql.language.database_types.upgrades import released_fault
 from odradek.sql.language.functions.registry import Functions
 from odradek.sql.language.syntax import queries as ast
 from odradek.sql.language.syntax.expressions import Node

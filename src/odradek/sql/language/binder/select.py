@@ -23,7 +23,7 @@ from odradek.sql.language.binder.windows import bind_window_call, small_integer
 from odradek.sql.language.database_types.columns import SourceDatabases
 from odradek.sql.language.database_types.comparisons import DOCUMENTS, any_spelling
 from odradek.sql.language.database_types.operands import unsupported
-from odradek.sql.language.database_types.released_faults import DOCUMENT_ORDER, SUBQUERY_ORDER
+from odradek.sql.language.database_types.upgrades import DOCUMENT_ORDER, SUBQUERY_ORDER
 from odradek.sql.language.expressions.checker import Checker
 from odradek.sql.language.functions.registry import FunctionKind, Functions
 from odradek.sql.language.syntax import queries as ast

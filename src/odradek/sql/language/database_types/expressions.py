@@ -17,7 +17,7 @@ from odradek.sql.language.database_types.labels import CONNECTION_TEXT, prints_a
 from odradek.sql.language.database_types.locales import in_collation
 from odradek.sql.language.database_types.operands import FLOAT4, Value, as_array, call, cast_node, unsupported_among, with_children
 from odradek.sql.language.database_types.operators import CONCATENATED, FUNCTIONS, PLAIN_TEXT, STRINGS, UNKNOWN, name_of
-from odradek.sql.language.database_types.released_faults import DOCUMENT_ORDER
+from odradek.sql.language.database_types.upgrades import DOCUMENT_ORDER
 from odradek.sql.language.functions.registry import Functions
 from odradek.sql.language.functions.standard.source_values import PREFIX
 from odradek.sql.language.syntax import expressions as ast

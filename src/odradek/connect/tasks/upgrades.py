@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import final
 
-from odradek.connect.core.former_defaults import DECODE_DEBEZIUM_TYPES, has_former_default
+from odradek.connect.core.upgrades import DECODE_DEBEZIUM_TYPES, has_former_default
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import Schema
 from odradek.connect.transforms.part import BySchema
