@@ -211,15 +211,6 @@ def test_under_replication_is_a_warning() -> None:
     assert labels == {"under-replicated partitions: 1": "WARN"}
 
 
-def test_corrupt_segments_of_a_broker_of_release_0_4_are_reported() -> None:
-    cluster = Cluster()
-    cluster.configs = {"odradek.log.corrupt.segments": "2"}
-
-    (ailment,) = ailments(of_cluster(cluster))
-
-    assert ailment.startswith("corrupt segments on broker 1: 2")
-
-
 @pytest.mark.parametrize("is_listed", [True, False], ids=["bootstrap", "fenced"])
 @pytest.mark.parametrize(("cluster_id", "expected"), [("other", "{} is in other"), ("c", "run as a second cluster: {} ")])
 def test_second_cluster_at_the_address_of_a_member_is_reported(monkeypatch, is_listed: bool, cluster_id: str, expected: str) -> None:

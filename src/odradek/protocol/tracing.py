@@ -41,8 +41,6 @@ PARTITIONS_MAX: Final = 100
 STALLED_TABLES_KEY: Final = "odradek.iceberg.stalled"
 # The value has to fit in a protocol string of 32 KiB.
 STALLED_TABLES_MAX: Final = 5
-# Another such key. Its value is the number of corrupt segments that the broker has found, for the `doctor` of 0.4.0.
-CORRUPT_SEGMENTS_KEY: Final = "odradek.log.corrupt.segments"
 # Another such key, on a broker with TLS or SASL. Its value is a JSON object: `certificates` lists those that expire first, and `uses` and
 # `accepts` have ids of cluster secrets.
 CREDENTIALS_KEY: Final = "odradek.credentials"

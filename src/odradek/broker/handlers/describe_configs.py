@@ -35,7 +35,7 @@ from odradek.protocol.messages.describe_configs import (
     DescribeConfigsResult,
 )
 from odradek.protocol.node_problems import PROBLEMS_KEY, encode_problems
-from odradek.protocol.tracing import CORRUPT_SEGMENTS_KEY, CREDENTIALS_KEY, STALLED_TABLES_KEY, TRACE_RESOURCES, is_standby_resource
+from odradek.protocol.tracing import CREDENTIALS_KEY, STALLED_TABLES_KEY, TRACE_RESOURCES, is_standby_resource
 from odradek.security.acl import AclOperation, ResourceKind
 
 # In a request with more resources, topics with the same overrides share their encoded entries. A topic takes about a millisecond.
@@ -114,8 +114,6 @@ def _result(
         return result
     if resource.resource_type == ResourceType.BROKER and resource.resource_name and wanted.keys == {STALLED_TABLES_KEY}:
         entries = [_stalled_tables(node, context)]
-    if resource.resource_type == ResourceType.BROKER and resource.resource_name and wanted.keys == {CORRUPT_SEGMENTS_KEY}:
-        entries = [_corrupt_segments(node)]
     if resource.resource_type == ResourceType.BROKER and resource.resource_name and wanted.keys == {PROBLEMS_KEY}:
         problems = node.foreign_requests.problems(node.node_id, node.clock.monotonic_ms())
         problems += node.quorum.address_watch.problems()
@@ -128,11 +126,6 @@ def _result(
         entries = [DescribeConfigsResourceResult(name=CREDENTIALS_KEY, value=node.credentials.describe(), read_only=True)]
     result.configs = entries
     return result
-
-
-def _corrupt_segments(node: Node) -> DescribeConfigsResourceResult:
-    count = 0 if node.scrubber is None else len(node.scrubber.corrupt_partitions())
-    return DescribeConfigsResourceResult(name=CORRUPT_SEGMENTS_KEY, value=str(count), read_only=True)
 
 
 def _is_visible(node: Node, context: RequestContext, topic: str) -> bool:

@@ -11,7 +11,6 @@ from odradek.client.admin.requesting import Asking
 from odradek.client.errors import BrokerError, UnsupportedByBroker
 from odradek.config.resource_type import ResourceType
 from odradek.protocol.node_problems import PROBLEMS_KEY, Problem, controller_probe_key, decode_problems
-from odradek.protocol.tracing import CORRUPT_SEGMENTS_KEY
 
 # A node fetches the metadata log at least twice a second.
 FETCHING_MS_MAX: Final = 3_000
@@ -35,9 +34,7 @@ async def broker_problems(questions: Asking, listing: ClusterListing, quorum: Qu
     """A broker reports nothing to a user who may not describe its configs."""
     serving = [node_id for node_id, broker in listing.brokers.items() if not broker.is_fenced]
     outcomes = await questions.each_prompt(DescribeSettings([PROBLEMS_KEY]), map(_resource, serving))
-    without_report = [resource for resource, settings in outcomes.done.items() if PROBLEMS_KEY not in settings]
-    problems = await _problems_of_older_brokers(questions, without_report)
-    problems += _shared_addresses(listing, serving)
+    problems = _shared_addresses(listing, serving)
     for node_id in sorted(listing.brokers):
         reported = outcomes.done.get(_resource(node_id), {}).get(PROBLEMS_KEY)
         if reported is not None and reported.value:
@@ -98,18 +95,6 @@ async def _failed_probes(questions: Asking, brokers: Sequence[Resource], voter_i
             if error is not None and error.value:
                 failures.setdefault(voter_id, {})[int(broker.name)] = error.value
     return failures
-
-
-async def _problems_of_older_brokers(questions: Asking, brokers: Sequence[Resource]) -> list[Problem]:
-    """Release 0.4.0 reports only its count of corrupt segments, and does not repair them."""
-    outcomes = await questions.each_prompt(DescribeSettings([CORRUPT_SEGMENTS_KEY]), brokers)
-    remedy = "search its log for `segment is corrupt`, check the disk, and upgrade the broker, which then repairs them from other replicas"
-    problems = []
-    for broker in brokers:
-        count = outcomes.done.get(broker, {}).get(CORRUPT_SEGMENTS_KEY)
-        if count is not None and count.value not in (None, "0"):
-            problems.append(Problem(f"corrupt segments on broker {broker.name}: {count.value}", remedy))
-    return problems
 
 
 def has_stale_metadata(quorum: QuorumDescription, node_id: int) -> bool:
