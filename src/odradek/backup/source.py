@@ -7,7 +7,6 @@ from typing import Final, NamedTuple, TypeVar, final
 
 from odradek.backup.format import Origin
 from odradek.backup.positions import Topics
-from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.client.connection.requester import Deadline, Requester
 from odradek.client.errors import ClientError
@@ -53,8 +52,7 @@ class Source:
         previous, records = self._last or (None, [])
         known = {"digest": ""} if previous is None else {"digest": previous.digest, "since": previous.id}
         data = await _query(self.requester, {"op": standby.SNAPSHOT, **self._sender, **known})
-        if "backup" not in data:
-            raise RequestRefused(ErrorCode.UNSUPPORTED_VERSION, "A broker runs a release of Odradek without backups. Upgrade it.")
+        standby.require_supported(data, "backup", "A broker")
         snapshot = Snapshot.from_json(data, previous)
         if previous is None or previous.digest != snapshot.digest:
             records = data["records"]

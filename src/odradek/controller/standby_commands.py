@@ -295,21 +295,22 @@ class StandbyCommands:
 
     def _attach(self, command: Json) -> list[MetadataRecord]:
         """Give a standby a lease under which no tombstone is removed, until it reports its offsets."""
+        standby.require_supported(command, "servers", "The standby's controller")
         standby_id = self._sender(command)
         leases = leases_of(self.image)
         if standby_id not in leases and len(leases) >= STANDBYS_MAX:
             raise _rejected(f"The primary already has {STANDBYS_MAX} standbys. Remove one with `odradek standby remove`.")
         present = leases.get(standby_id, Lease("", 0))
-        # A late command from before a restart must not replace the lease that the standby now has. One of 0.6.0 has no `replaces`.
-        if present.id not in (command.get("replaces", present.id), command["lease"]):
+        # A late command from before a restart must not replace the lease that the standby now has.
+        if present.id not in (command["replaces"], command["lease"]):
             raise _rejected("The standby's lease has changed since it sent this request.")
         lease = present._replace(id=str(command["lease"])[:CLUSTER_ID_LENGTH_MAX], renewed_ms=self.now_ms)
         records = [lease.record(standby_id), *lease_offset_records(self.image, standby_id, {}), *self._forgetting_loss(standby_id)]
         return [*records, *self._servers_records(standby_id, command), *self._forgetting_sibling(standby_id)]
 
     def _servers_records(self, standby_id: str, command: Json) -> list[MetadataRecord]:
-        """Store a standby's addresses, for the other standbys. One of 0.6.0 sends none."""
-        key, servers = f"{stored.STANDBY_SERVERS}{standby_id}", str(command.get("servers", ""))
+        """Store a standby's addresses, for the other standbys."""
+        key, servers = f"{stored.STANDBY_SERVERS}{standby_id}", str(command["servers"])
         if not servers or standby_values(self.image).get(key) == servers:
             return []
         if len(servers) > SERVERS_LENGTH_MAX:
@@ -318,6 +319,7 @@ class StandbyCommands:
         return [value_record(key, servers)]
 
     def _renew(self, command: Json) -> list[MetadataRecord]:
+        standby.require_supported(command, "servers", "The standby's controller")
         standby_id = self._sender(command)
         lease = leases_of(self.image).get(standby_id)
         if lease is None or lease.id != command["lease"]:

@@ -283,6 +283,16 @@ def command_offset(response: IncrementalAlterConfigsResponse) -> int:
     return int(result.error_message or 0)
 
 
+def outdated_peer(peer: str) -> str:
+    return f"{peer} runs a release of Odradek before 0.7.0. Upgrade it"
+
+
+def require_supported(message: Json, key: str, peer: str) -> None:
+    """Raises RequestRefused if a peer's message lacks `key`, which every supported release sends."""
+    if key not in message:
+        raise RequestRefused(ErrorCode.UNSUPPORTED_VERSION, f"{outdated_peer(peer)}.")
+
+
 def _check(error_code: int, message: str | None) -> None:
     if error_code == ErrorCode.INVALID_REQUEST:
         raise RequestRefused(ErrorCode.UNSUPPORTED_VERSION, "a node runs Apache Kafka, or a release of Odradek without standby clusters")

@@ -79,7 +79,7 @@ class Progress:
     tokens: Mapping[int, str]
     leaders: Mapping[PartitionKey, ReplicaProgress]
     replicas: Mapping[PartitionKey, Mapping[int, ReplicaProgress]]
-    # By broker id. A broker of 0.6.0 reports neither.
+    # By broker id.
     settings: Mapping[int, BrokerSettings] = field(default_factory=dict)
     saving_numbers: Mapping[int, int] = field(default_factory=dict)
     full_broker_ids: tuple[int, ...] = ()
@@ -106,10 +106,10 @@ class Progress:
                 if registration.leader == broker_id:
                     leaders[key] = progress
         tokens = {broker_id: report["token"] for broker_id, report in reports.items()}
-        settings = {broker_id: BrokerSettings(*report["settings"]) for broker_id, report in reports.items() if "settings" in report}
-        saving_numbers = {broker_id: report.get("saving_number", 0) for broker_id, report in reports.items()}
-        full_broker_ids = tuple(sorted(broker_id for broker_id, report in reports.items() if report.get("is_full")))
-        gaps = [(Uuid(bytes.fromhex(topic_id)), index) for report in reports.values() for topic_id, index in report.get("gaps", ())]
+        settings = {broker_id: BrokerSettings(*report["settings"]) for broker_id, report in reports.items()}
+        saving_numbers = {broker_id: report["saving_number"] for broker_id, report in reports.items()}
+        full_broker_ids = tuple(sorted(broker_id for broker_id, report in reports.items() if report["is_full"]))
+        gaps = [(Uuid(bytes.fromhex(topic_id)), index) for report in reports.values() for topic_id, index in report["gaps"]]
         with_gaps = frozenset(key for key in gaps if key[0] in image.topics.by_id and key[1] in image.topics.by_id[key[0]].partitions)
         return cls(tokens, leaders, replicas, settings, saving_numbers, full_broker_ids, with_gaps)
 
@@ -139,7 +139,7 @@ class Progress:
 
 @final
 class Reports:
-    """The last report of each broker, so that the next one needs only the rows that have changed. A broker of 0.6.0 always sends all."""
+    """The last report of each broker, so that the next one needs only the rows that have changed."""
 
     def __init__(self) -> None:
         self._latest: Mapping[int, Json] = {}

@@ -74,13 +74,8 @@ def _saving_problem(image: MetadataImage, progress: Progress, unsaved: list[Part
     registrations = copied_partitions(image)
     for key in unsaved:
         leader_id = registrations[key].leader
-        if leader_id not in progress.settings:
-            reason = f"broker {leader_id} runs an earlier release, which cannot save its records"
-        elif progress.saving_numbers[leader_id] == standby_state(image).saving_number:
-            reason = progress.leaders[key].error
-        else:
-            reason = ""
-        if reason:
+        reason = progress.leaders[key].error
+        if reason and progress.saving_numbers[leader_id] == standby_state(image).saving_number:
             problem = f"the promotion is waiting for {partition_names(image, [key])}: {reason}. Fix that, or add --discard-unsaved"
             return problem[:PROBLEM_LENGTH_MAX]
     return ""

@@ -144,7 +144,7 @@ class Snapshot:
     metadata: MetadataImage
     # The partitions without a leader, which have empty offsets. There are none unless the query has allowed them.
     offline: frozenset[PartitionKey] = frozenset()
-    # The value of `since` in the next query. A primary of 0.6.0 sends none.
+    # The value of `since` in the next query.
     id: str = ""
     # The addresses of the primary's other standbys by cluster id, and the one for which it has stopped its writes.
     siblings: Mapping[str, str] = field(default_factory=dict)
@@ -172,12 +172,12 @@ class Snapshot:
             lease_ms=data["lease_ms"],
             final_switch=data["final_switch"],
             servers=data["servers"],
-            id=data.get("id", ""),
+            id=data["id"],
             topics=_decode_topics(data, {} if previous is None else previous.topics),
             digest=data["digest"],
             metadata=previous.metadata if previous is not None and is_known else decode_metadata(data["records"]),
-            offline=frozenset((Uuid(bytes.fromhex(topic_id)), index) for topic_id, index in data.get("offline", ())),
-            siblings=data.get("siblings", {}),
-            successor_id=data.get("successor_id", ""),
-            gaps=decode_gaps(data.get("gaps", ())),
+            offline=frozenset((Uuid(bytes.fromhex(topic_id)), index) for topic_id, index in data["offline"]),
+            siblings=data["siblings"],
+            successor_id=data["successor_id"],
+            gaps=decode_gaps(data["gaps"]),
         )

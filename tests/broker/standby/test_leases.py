@@ -17,7 +17,7 @@ def test_late_request_from_before_a_restart_does_not_replace_the_lease():
         lease_id = leases_of(pair.east.image)[pair.west.cluster_id].id
 
         with pytest.raises(RequestRefused, match="lease has changed"):
-            await pair.east.command(standby.ATTACH, **ids, lease="copy.1.1", replaces="")
+            await pair.east.command(standby.ATTACH, **ids, lease="copy.1.1", replaces="", servers="")
 
         assert leases_of(pair.east.image)[pair.west.cluster_id].id == lease_id
         assert not (await pair.west.catch_up()).is_halted

@@ -4,18 +4,15 @@ import asyncio
 from contextlib import ExitStack
 from unittest.mock import patch
 
-import pytest
-
 from odradek.base.identifiers import TopicPartition
 from odradek.broker.standby.copies import Copies
 from odradek.broker.standby.primary_client import PrimaryClient
 from odradek.broker.standby.roles import ReplicaRoles
-from odradek.broker.standby.snapshots import Snapshots
 from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.metadata.standby_offsets import PARTITIONS_PER_KEY, PartitionPoint
 from odradek.protocol.messages.metadata import MetadataRequest
 from odradek.standby.progress import ReplicaProgress
-from tests.broker.standby.pair import Pair, numbered, values_in, write
+from tests.broker.standby.pair import Pair, values_in, write
 from tests.simulator.machine.links import both_ways
 from tests.simulator.standby.shortcuts import compared_shortcuts
 
@@ -49,32 +46,6 @@ def test_write_to_one_partition_causes_no_work_for_the_quiet_ones():
         assert await values_in(pair.west, LAST) == ["new"]
 
     pair.run(scenario)
-
-
-@pytest.mark.parametrize(("owner", "name"), [(Snapshots, "take"), (Copies, "report")])
-def test_peer_that_always_sends_every_partition_is_followed(owner, name):
-    """0.6.0 ignores `since`, and sends no id."""
-    pair, answer = Pair(), getattr(owner, name)
-
-    def without(data, key):
-        return {name: value for name, value in data.items() if name != key}
-
-    async def complete_snapshot(self, query):
-        return without(await answer(self, without(query, "since")), "id")
-
-    def complete_report(self, query):
-        return answer(self, without(query, "since"))
-
-    async def scenario():
-        await pair.start()
-        for value in numbered("order", 2):
-            await write(pair.east, value)
-            await pair.west.catch_up()
-
-        assert await values_in(pair.west) == numbered("order", 2)
-
-    with patch.object(owner, name, complete_snapshot if owner is Snapshots else complete_report):
-        pair.run(scenario)
 
 
 def test_standby_leaves_a_deposed_leader_that_still_answers_its_fetches():

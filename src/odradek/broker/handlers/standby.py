@@ -60,10 +60,13 @@ async def _answer(node: Node, query: Json, context: RequestContext) -> Json:
         case standby.LINK_KEY:
             return standby_secrets.exchange_link_key(node, query)
         case standby.SNAPSHOT:
+            is_backup = query["cluster_id"].startswith(BACKUP)
+            if not is_backup:
+                standby.require_supported(query, "since", "The standby's controller")
             # The dispatcher drives a handler without a task until it first suspends.
             await asyncio.sleep(0)
             snapshot = await node.open_standby().snapshots.take(query)
-            if query["cluster_id"].startswith(BACKUP):
+            if is_backup:
                 snapshot["backup"] = _backup_details(node, query["cluster_id"], context)
             return snapshot | {"servers": _servers(node, context)} | _other_standbys(node, query["cluster_id"])
         case standby.PREPARE:
@@ -156,14 +159,16 @@ async def run_command(node: Node, request: IncrementalAlterConfigsRequest, conte
     command = standby.command_of(request)
     is_of_operator = command.get("op") in standby.OPERATOR_COMMANDS
     _require(node, context, AclOperation.ALTER if is_of_operator else AclOperation.CLUSTER_ACTION)
-    if command.get("op") == standby.FOLLOW and not context.is_forwarded:
+    is_new_link = command.get("op") == standby.FOLLOW and not context.is_forwarded
+    if is_new_link:
         command["primary"] = await _fork_of_primary(node, command)
         standby_secrets.require_current_secret(node, command["primary"])
         command["settings"] = standby_secrets.stored_settings(node, StandbyLink.from_command(command))
-        # A controller of 0.6.0 requires this key, and never copies the passwords of these users.
-        command["administrators"] = [f"User:{user}" for user in node.open_standby().copies.settings.node_users]
         request = standby.command_request(command, validate_only=request.validate_only)
     response = cast(IncrementalAlterConfigsResponse, await node.controller.request(request, context))
+    if is_new_link and response.responses[0].error_code == ErrorCode.INVALID_CONFIG:
+        # This broker has validated the command, so the controller expects another form.
+        raise RequestRefused(ErrorCode.UNSUPPORTED_VERSION, f"{standby.outdated_peer('The active controller')}.")
     if is_of_operator:
         await node.open_standby().parts.wait_for_metadata(standby.command_offset(response))
     return response
@@ -172,7 +177,6 @@ async def run_command(node: Node, request: IncrementalAlterConfigsRequest, conte
 async def _fork_of_primary(node: Node, command: Json) -> Json:
     """Query the primary with the command's link, which shows that this cluster's brokers can use it."""
     from odradek.broker.standby.parts import CALL_ERRORS, reason_of
-    from odradek.broker.standby.primary_client import QUICK_TIMEOUT_S
 
     try:
         link = StandbyLink.from_command(command)
@@ -189,7 +193,7 @@ async def _fork_of_primary(node: Node, command: Json) -> Json:
     try:
         for _ in client.servers[:FOLLOW_ATTEMPTS_MAX]:
             try:
-                return await client.query({"op": standby.FORK}, QUICK_TIMEOUT_S)
+                return await client.fork()
             except CALL_ERRORS as error:
                 reason = reason_of(error)
     finally:

@@ -72,7 +72,9 @@ def exchange_link_key(node: Node, query: Json) -> Json:
 def stored_settings(node: Node, link: StandbyLink) -> dict[str, str]:
     """The settings of a link, without its passwords if this node can protect them. Raises RequestRefused."""
     try:
-        return dict(link_protection.protected(link, node.configuration.static, node.open_standby().parts.link_keys).settings)
+        protected = link_protection.protected(link, node.configuration.static, node.open_standby().parts.link_keys)
+        protected.check()
+        return dict(protected.settings)
     except SettingError as error:
         raise RequestRefused(ErrorCode.INVALID_CONFIG, f"{error}.") from error
 

@@ -200,6 +200,7 @@ class RoleDriver:
         query = {"op": standby.SNAPSHOT, "cluster_id": self._parts.cluster_id, "primary_id": self._context.state.peer_id, "digest": digest}
         query["since"] = "" if follower.latest is None else follower.latest.id
         response = await self._context.primary().query({**query, "allow_offline": seeks_later_point})
+        standby.require_supported(response, "id", "one of its brokers")
         snapshot = Snapshot.from_json(response, follower.latest)
         self._primary_seen_ms, self._successor_id = clock.monotonic_ms(), snapshot.successor_id
         self._lease_ms = snapshot.lease_ms
@@ -290,7 +291,7 @@ class RoleDriver:
             due_ms = clock.monotonic_ms() + int(1000 * WATCH_INTERVAL_S)
             links, successors = self._context.sibling_links, {}
             for sibling_id, fork in (await self._context.siblings.forks(links)).items():
-                if fork is not None and fork.get("has_taken_over") and siblings.is_promoted_sibling(self._parts.image, fork):
+                if fork is not None and fork["has_taken_over"] and siblings.is_promoted_sibling(self._parts.image, fork):
                     successors[sibling_id] = fork
                 await self._context.note_sibling(sibling_id, accepts_writes=sibling_id in successors)
             self._following_problem = ""

@@ -72,7 +72,7 @@ class LinkKeeper:
         if KEY_ID in wanted.settings:
             await self._share_key(wanted.settings[KEY_ID])
         if ENCRYPTED not in self._link.settings or KEY_ID in self._link.settings or KEY_ID in wanted.settings:
-            # A broker of 0.6.0, or one with another key, would stop copying.
+            # A broker with another key would stop copying.
             reports = await self._query_brokers({"op": standby.SECRETS, "link": wanted_text})
             if not reports or not all(report is not None and report["opens_link"] for report in reports.values()):
                 return

@@ -121,7 +121,7 @@ def opened(link: StandbyLink, node: Settings, keys: LinkKeys) -> StandbyLink:
 
 def require_current_secret(accepted_ids: Iterable[str], fork: Json) -> None:
     """Raises RequestRefused if the primary that has answered FORK has retired one of the secrets that a standby accepts."""
-    if retired := [secret_id for secret_id in accepted_ids if secret_id in fork.get("retired_secrets", ())]:
+    if retired := [secret_id for secret_id in accepted_ids if secret_id in fork["retired_secrets"]]:
         raise RequestRefused(
             ErrorCode.POLICY_VIOLATION,
             f"The primary has retired secret {retired[0]}, whose passwords this cluster still accepts. On each machine, run "

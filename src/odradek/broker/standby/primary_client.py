@@ -54,6 +54,11 @@ class PrimaryClient:
     async def query(self, query: Json, timeout_s: float = TIMEOUT_S) -> Json:
         return await self.request_any(standby.query_request(query), DescribeConfigsResponse, standby.query_result, timeout_s)
 
+    async def fork(self) -> Json:
+        fork = await self.query({"op": standby.FORK}, QUICK_TIMEOUT_S)
+        standby.require_supported(fork, "has_taken_over", "one of its brokers")
+        return fork
+
     async def command(self, command: Json) -> None:
         await self.request_any(standby.command_request(command), IncrementalAlterConfigsResponse, standby.command_offset, TIMEOUT_S)
 

@@ -132,7 +132,7 @@ class PrimaryDuties:
         try:
             await self._context.command(standby.ANNOUNCE, predecessor_id, generation=self._context.state.generation)
         except RequestRefused as error:
-            # The controller declines if the status was out of date, or if it was promoted later. 0.6.0 returns another error.
+            # The controller declines if the status was out of date, or if it was promoted later.
             return not _is_declined(error)
         return True
 

@@ -13,7 +13,7 @@ from typing import final
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.broker.standby.parts import CALL_ERRORS, StandbyParts, reason_of
-from odradek.broker.standby.primary_client import QUICK_TIMEOUT_S, PrimaryClient
+from odradek.broker.standby.primary_client import PrimaryClient
 from odradek.config.broker.standby_link import StandbyLink
 from odradek.protocol import standby
 from odradek.protocol.standby import Json
@@ -57,7 +57,7 @@ class SiblingClients:
             self._clients[sibling_id] = (link, PrimaryClient(self._parts, link))
         client = self._clients[sibling_id][1]
         try:
-            fork = await client.query({"op": standby.FORK}, QUICK_TIMEOUT_S)
+            fork = await client.fork()
         except RequestRefused as error:
             if error.code is ErrorCode.POLICY_VIOLATION:
                 return None

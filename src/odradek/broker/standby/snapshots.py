@@ -212,11 +212,11 @@ class Snapshots:
         self._limit_ms = max(FIRST_HOLD_MS, self._limit_ms * 9 // 10)
         received = {}
         for broker_id, report in zip(others, reports, strict=True):
+            standby.require_supported(report, "quorum", f"Broker {broker_id}")
             received[broker_id] = decode_readings(report, last_readings.get(broker_id, []))
             readings += received[broker_id]
         self._received, self._responsive = (hold_id, received), others
-        # A broker of 0.6.0 reports no Raft state.
-        views = [self._view(), *(QuorumView.from_json(report["quorum"]) for report in reports if "quorum" in report)]
+        views = [self._view(), *(QuorumView.from_json(report["quorum"]) for report in reports)]
         return _Instant(readings, switch_numbers | {holder["switch"] for holder in holders}, views, reports)
 
     def _leaders(self, image: MetadataImage) -> set[int]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Coroutine, Sequence
+from functools import partial
 from typing import Final, NamedTuple, final
 
 from odradek.base.error_codes import ErrorCode
@@ -24,6 +25,7 @@ from odradek.metadata.standby_state import StandbyState, is_restored_standby, st
 from odradek.protocol import standby
 from odradek.protocol.standby import Json
 from odradek.standby import siblings
+from odradek.standby.follower import problem_records
 from odradek.standby.link_warnings import EXPOSURES
 from odradek.standby.log_comparison import Gap, encode_gaps
 from odradek.standby.progress import Reports
@@ -129,8 +131,19 @@ class TermContext:
     async def reports(self, known: Reports | None = None, gaps: frozenset[Gap] = frozenset()) -> dict[int, Json]:
         """The progress of every broker that responds, by broker id. The reports may omit the rows that are `known`.
 
-        The leaders search their logs for records in the primary's `gaps`.
+        The leaders search their logs for records in the primary's `gaps`. This waits while a broker runs an unsupported release.
         """
+        reports = await self._query_progress(known, gaps)
+        while outdated_ids := [broker_id for broker_id, report in reports.items() if "lease_id" not in report]:
+            problem = standby.outdated_peer(f"broker {min(outdated_ids)} of this cluster")
+            if self.term.role == stored.STANDBY and await self.commit(partial(problem_records, problem=problem)):
+                log.warning("standby is not making progress", extra={"reason": problem})
+            await asyncio.sleep(RETRY_S)
+            reports = await self._query_progress(known, gaps)
+        # A rejoin ends the lease. A broker that has not applied that yet still reports what it has found before.
+        return {broker_id: report for broker_id, report in reports.items() if report["lease_id"] == self.state.lease_id}
+
+    async def _query_progress(self, known: Reports | None, gaps: frozenset[Gap]) -> dict[int, Json]:
         reports: dict[int, Json] = {}
 
         async def query(broker_id: int) -> None:
@@ -142,9 +155,7 @@ class TermContext:
 
         brokers = self._parts.image.cluster.brokers
         await asyncio.gather(*(query(broker_id) for broker_id in sorted(brokers) if not brokers[broker_id].is_fenced))
-        # A rejoin ends the lease. A broker that has not applied that yet still reports what it has found before. 0.6.0 names no lease.
-        lease_id = self.state.lease_id
-        return {broker_id: report for broker_id, report in reports.items() if report.get("lease_id", lease_id) == lease_id}
+        return reports
 
     @property
     def sibling_links(self) -> dict[str, StandbyLink]:

@@ -39,7 +39,7 @@ async def report_trouble(parts: StandbyParts, link_text: str) -> None:
 
 
 async def _send(parts: StandbyParts, link_text: str, command: standby.Json) -> bool:
-    """Return whether the primary has stored the report. One of 0.6.0 rejects it."""
+    """Return whether the primary has stored the report."""
     try:
         client = PrimaryClient(parts, StandbyLink.from_text(link_text), lambda: standby_state(parts.image).peer_servers)
     except SettingError:
