@@ -11,7 +11,7 @@ from odradek.base.errors import OdradekError
 from odradek.sql import subscribe
 from odradek.sql.errors import SqlError
 from odradek.sql.language.functions import limits
-from odradek.sql.runtime.running.peers import KEY_HEADER, PEER_HEADER
+from odradek.sql.runtime.running.peers import KEY_HEADER
 from odradek.sql.runtime.server.settings import SqlSettings
 from odradek.web.access import kafka_access
 from odradek.web.login import password_hash
@@ -252,7 +252,6 @@ def test_servers_work_together_while_their_users_files_differ(cluster, tmp_path)
         declare(one, "writer", "pair")
         one.run("writer", "CREATE TABLE sums AS SELECT k, SUM(n) AS n FROM pair GROUP BY k")
         peers = two.server.engine.parts.peers
-        assert one.http.post("/internal/statuses", headers={PEER_HEADER: peers.token}).status_code == 200
 
         write_users(files[0], writer="Write", reader="Read")
         eventually(lambda: one.send("reader", "SHOW STREAMS").status_code, 200)
@@ -260,7 +259,7 @@ def test_servers_work_together_while_their_users_files_differ(cluster, tmp_path)
             eventually(lambda sql=sql, user=user: sql.queries(user)[0]["statusCount"], {"RUNNING": 2})
             eventually(lambda sql=sql, user=user: sql.rows(user, "SELECT * FROM sums"), [["a", 1]])
         key = peers.keys.key_for(one.server.engine.parts.peers.endpoint)
-        attempts = ((one, {PEER_HEADER: peers.token}), (two, {KEY_HEADER: key}), (one, {KEY_HEADER: key}))
+        attempts = ((one, {}), (two, {KEY_HEADER: key}), (one, {KEY_HEADER: key}))
         assert [sql.http.post("/internal/statuses", headers=headers).status_code for sql, headers in attempts] == [403, 403, 200]
 
 

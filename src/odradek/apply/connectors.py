@@ -17,7 +17,6 @@ from odradek.apply.owners import owner_details, transfer_cost
 from odradek.base.errors import ExplainedError
 from odradek.config.redaction import HIDDEN, reader_config, redacted_text, secrets_of
 from odradek.connect.core.owners import ASSIGNED_OWNER
-from odradek.sql import released_errors
 from odradek.web.clients.connect import WorkerClient, password_names
 
 _AT_REST: Final = ("PAUSED", "STOPPED")
@@ -162,7 +161,7 @@ def _configuration_change(
     for warning in result.get("warnings", ()):
         if warning.get("needs_confirmation"):
             losses.append(redacted_text(warning["message"], secrets))
-        elif warning["name"] in changed and warning.get("is_unknown", released_errors.is_unknown_setting(warning)):
+        elif warning["name"] in changed and warning.get("is_unknown"):
             errors.append((warning["name"], warning["message"]))
         else:
             plan.notes.append(f"connector {name}: {redacted_text(warning['message'], secrets)}")

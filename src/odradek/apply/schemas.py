@@ -19,7 +19,6 @@ from odradek.serde.registry_client import RegistryClient, registry_path
 from odradek.serde.subjects.plan import CHANGED, SAME, Step, planned
 from odradek.serde.subjects.rejection import Reason, reasons_of, registered_version
 from odradek.serde.subjects.versions import LATEST, NOT_FOUND, earlier_schemas, settings_of_subject, versions_of, with_versions
-from odradek.sql import released_errors
 
 _NO_DRY_RUN: Final = "this registry has no dry run, so your permissions and the subjects' modes are checked only when they are written"
 _OLD_VERSION: Final = "OLD_VERSION"
@@ -46,7 +45,7 @@ def _dry_run(plan: Plan, registry: RegistryClient, subject: str, action: Literal
 def is_registration_denied(registry: RegistryClient, subject: str) -> bool:
     """Whether the caller lacks the permission, whatever the subject's mode. False if the registry has no dry run."""
     response = registry.ask("GET", registry_path("v1", "dry-run", "subjects", subject, "register") + "?verbose=true")
-    return isinstance(response, dict) and bool(response.get("denied", released_errors.is_registry_denial(response)))
+    return isinstance(response, dict) and bool(response.get("denied"))
 
 
 def subject_config(registry: RegistryClient, subject: str) -> dict[str, Any]:

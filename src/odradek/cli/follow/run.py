@@ -119,17 +119,9 @@ def _password_change(connection: Connection, name: str, url: DatabaseUrl) -> Cre
 
 def _check(connection: Connection, statement: str, *, is_dry_run: bool) -> list[str]:
     """Print the warnings before anything changes, and return them."""
-    from odradek.sql.errors import SqlError
     from odradek.sql.language.syntax.source_statement import CHECK_PASSED
-    from odradek.sql.released_errors import lacks_property
 
-    try:
-        warnings = [warning for warning in connection.execute(statement).warnings if warning != CHECK_PASSED]
-    except SqlError as error:
-        # A server of release 0.5 or earlier does not know the property, and reports its warnings afterwards.
-        if is_dry_run or not lacks_property(error, "CHECK_ONLY"):
-            raise
-        return []
+    warnings = [warning for warning in connection.execute(statement).warnings if warning != CHECK_PASSED]
     for warning in warnings:
         print(f"warning: {warning}", file=sys.stderr, flush=True)
     if is_dry_run:

@@ -17,9 +17,9 @@ import msgspec
 from odradek.base.backoff import Backoff
 from odradek.sql.client.batches import Batch, BatchDecoder, Event, RowT
 from odradek.sql.client.event_stream import EventStream, Rejected
+from odradek.sql.client.missing_routes import lacks_route
 from odradek.sql.client.server_address import ServerUnreachable, error_of
 from odradek.sql.errors import SqlError
-from odradek.sql.released_errors import lacks_route
 
 log = logging.getLogger("odradek.sql")
 

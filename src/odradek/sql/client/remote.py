@@ -19,6 +19,7 @@ import msgspec
 
 from odradek.net.server_choice import choose_server, split_urls
 from odradek.sql.answers import answer_of
+from odradek.sql.client.missing_routes import lacks_route
 from odradek.sql.client.result import Result
 from odradek.sql.client.server_address import ServerUnreachable as ServerUnreachable
 from odradek.sql.client.server_address import checked_tls, credential_headers, error_of, port_of
@@ -30,7 +31,6 @@ from odradek.sql.language.syntax.statements import CreateSource, Define, SetProp
 from odradek.sql.language.syntax.tokens import scan
 from odradek.sql.language.types.schema import Column
 from odradek.sql.language.types.sql_types import STRING, Row
-from odradek.sql.released_errors import lacks_route
 from odradek.sql.results import ARROW_BATCHES, EARLY_PROGRESS, FEATURES_HEADER, POSITION_HEADER, Answer, Tombstone
 from odradek.sql.serving.folders.messages import Export, Folder, FolderPlan
 

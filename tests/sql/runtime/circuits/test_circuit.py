@@ -292,19 +292,21 @@ def test_wrong_or_oversized_result_is_held_until_it_is_right(books):
     assert books.run("SELECT * FROM @large") == [(1, "x3")]
 
 
-def test_view_is_not_written_while_a_server_of_an_earlier_release_runs_it(books):
+def test_view_fails_with_advice_while_an_outdated_server_runs_it(books):
     runner, cluster = books.runner("billed"), books.platform.cluster
     group = runner.deployment.application_id
     with Consumer(settings=cluster.client("admin"), group_id=group) as earlier:
         earlier.subscribe(books.tables["invoices"].topic)
-        wait_until(lambda: earlier.get_many(timeout_s=0.05) == [] and runner.view_output.is_foreign)
+        wait_until(lambda: earlier.get_many(timeout_s=0.05) == [] and runner.has_failed)
         cluster.admin.create_topics({f"{group}-state-changelog": NewTopic(1, 1)}).all()
         books.commit()
-        assert books.refreshed("itemized")[-1] == (1, 2)
-        assert (books.run("SELECT sum(cents) FROM @billed"), books.published("billed")) == ([(2,)], [(1, 1)])
+        with pytest.raises(psycopg.Error, match=r"before 0\.7\.0 .* stop all such servers and upgrade them"):
+            books.run("REFRESH MATERIALIZED VIEW @billed")
+        assert books.published("billed") == [(1, 1)]
         assert f"{group}-state-changelog" in cluster.admin.describe_topics(None).topics
 
     eventually(lambda: books.published("billed"), [(1, 1), (1, 2)])
+    wait_until(lambda: not runner.has_failed and not books.runner("itemized").has_failed)
     wait_until(lambda: f"{group}-state-changelog" not in cluster.admin.describe_topics(None).topics)
     assert group not in [listed.group_id for listed in cluster.admin.list_groups()]
 

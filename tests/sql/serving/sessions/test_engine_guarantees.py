@@ -4,6 +4,7 @@ import asyncio
 import json
 import ssl
 import zlib
+from types import SimpleNamespace
 
 import httpx
 import pytest
@@ -135,16 +136,17 @@ def test_a_streamed_insert_must_fit_its_column(sql_type, valid, expected, invali
         ("peer.invalid", True, False, False),
     ],
 )
-def test_the_peer_token_goes_only_to_loopback_or_a_verified_server(monkeypatch, host, has_tls, has_ca, is_sent):
+def test_the_peer_key_goes_only_to_loopback_or_a_verified_server(monkeypatch, host, has_tls, has_ca, is_sent):
     sent = []
 
     async def exchanged(url, method, target, body, headers, **_):
-        sent.append(headers[peers.PEER_HEADER])
+        sent.append(headers[peers.KEY_HEADER])
         raise ConnectionRefusedError
 
     monkeypatch.setattr(peers, "exchanged", exchanged)
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT) if has_tls else None
-    sender = peers.Peers(endpoint=HostInfo("127.0.0.1", 1), token="t", tls=tls, has_ca=has_ca)
+    keys = SimpleNamespace(published_s={HostInfo(host, 8088): 0.0}, key_for=lambda _: "t")
+    sender = peers.Peers(endpoint=HostInfo("127.0.0.1", 1), keys=keys, tls=tls, has_ca=has_ca)
     with pytest.raises(StoreUnavailable, match="did not answer" if is_sent else "--tls-ca"):
         asyncio.run(sender.post(HostInfo(host, 8088), "statuses", {}, dict))
     assert sent == ["t"] * is_sent

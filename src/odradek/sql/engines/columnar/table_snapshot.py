@@ -27,13 +27,13 @@ from odradek.sql.engines.columnar.blocks import BLOCK_BYTES, TIMESTAMP, Block, f
 from odradek.sql.engines.columnar.column_copy import UnstorableValue
 from odradek.sql.engines.columnar.table_index import TableIndex
 from odradek.sql.engines.columnar.table_layout import TAG, TableLayout
+from odradek.sql.engines.upgrades import unfit_column
 from odradek.sql.engines.views.indexes import IndexColumns
 from odradek.sql.errors import IncompleteChange, SqlError
 from odradek.sql.faults import IncompleteResult
 from odradek.sql.language.formats.codecs import Formats
 from odradek.sql.language.rows.change_rows import ChangeRows, declared_copy
 from odradek.sql.language.types.sql_types import Row
-from odradek.sql.released_errors import unfit_column
 
 # Ascending, disjoint ranges of stored keys, without their ends.
 KeyRanges = Sequence[tuple[bytes, bytes]]

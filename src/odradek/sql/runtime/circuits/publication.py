@@ -45,8 +45,6 @@ _PRODUCING: Final = {_TRANSACTION_TIMEOUT: LONG_TRANSACTION_MS, "delivery.timeou
 _SHORT_TIMEOUT_MS: Final = 60_000
 _DENIALS: Final = (ErrorCode.GROUP_AUTHORIZATION_FAILED, ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
 _RETRIES_S: Final = Backoff(0.2, 5.0)
-# A server of an earlier release gets this long to join the group of a new view.
-_EARLIER_JOIN_S: Final = 15.0
 _POLLS_S: Final = Backoff(0.01, 0.25)
 # The open transaction gets this long when one of its views is dropped, or the engine stops.
 _FINISH_S: Final = 2.0
@@ -138,7 +136,7 @@ class Publication:
             await asyncio.sleep(_POLLS_S.after(0))
 
     def retry(self, output: ViewOutput) -> None:
-        output.retry_s, output.is_foreign = 0.0, None
+        output.retry_s, output.is_checked = 0.0, False
         self._wake.set()
 
     def _has_other_publisher(self) -> bool:
@@ -192,7 +190,7 @@ class Publication:
             self._circuit.wake()
 
     async def _check_groups(self) -> None:
-        """A server of an earlier release joins the group of each view's Streams application."""
+        """Raises Misuse if a view's application id has a group with members. That server would write the view's topic too."""
         outputs = {output.view.deployment.application_id: output for output in self.outputs.values()}
         described = await self._services.cluster.admin.describe_groups([self.group, *outputs])
         for error in described.refused.values():
@@ -201,13 +199,14 @@ class Publication:
         members = {group_id: [member.client_id for member in group.members] for group_id, group in described.done.items()}
         self.servers, self.member_count = servers_among(members.get(self.group, ())), len(members.get(self.group, ()))
         self.is_checked = True
-        has_earlier_server, now_s = any(map(members.get, outputs)), self._services.loop.time()
         for group_id, output in outputs.items():
-            is_expected = has_earlier_server and output.own_position is None and now_s - output.added_s < _EARLIER_JOIN_S
-            is_foreign = is_expected or bool(members.get(group_id))
-            if is_foreign and not output.is_foreign:
-                log.info("a server of an earlier release runs a view, and writes its topic", extra={"view": output.view.name})
-            output.is_foreign = is_foreign
+            if members.get(group_id):
+                raise Misuse(
+                    f"a SQL server of a release before 0.7.0 is in the group {group_id} of the view {output.view.name}; "
+                    "stop all such servers and upgrade them"
+                )
+        for output in outputs.values():
+            output.is_checked = True
 
     # The tasks
 

@@ -64,7 +64,7 @@ class Write(NamedTuple):
 
 
 class TermParts(NamedTuple):
-    """`check_groups` updates `is_foreign` of all outputs, and `read_positions` their positions. `is_alone` concerns the group."""
+    """`check_groups` sets `is_checked` of all outputs, and `read_positions` their positions. `is_alone` concerns the group."""
 
     services: Services
     circuit: Circuit
@@ -118,7 +118,7 @@ class Publisher:
 
     async def _step(self, producer: Producer) -> None:
         outputs = self._parts.outputs()
-        has_new = any(output.is_foreign is None for output in outputs)
+        has_new = any(not output.is_checked for output in outputs)
         is_missing = any(output.missing_count and self._now_s() >= output.retry_s for output in outputs)
         if has_new or is_missing or self._now_s() - self._checked_s >= CHECK_S:
             await self._check(reads_positions=has_new)
@@ -158,10 +158,7 @@ class Publisher:
 
     async def _choose_first_frames(self, outputs: Sequence[ViewOutput]) -> None:
         """The previous writer of a topic may have had any transaction that the source's topics have now."""
-        for output in outputs:
-            if output.is_foreign:
-                output.first_number = None
-        starting = [output for output in outputs if output.is_foreign is False and output.first_number is None]
+        starting = [output for output in outputs if output.is_checked and output.first_number is None]
         if starting:
             number = await self._parts.circuit.latest_number()
             for output in starting:
@@ -170,7 +167,7 @@ class Publisher:
     async def _prepare_staging(self, output: ViewOutput) -> None:
         """A replacement has a staging topic until its switch."""
         deployment, cluster = output.view.deployment, self._services.cluster
-        if output.is_foreign is not False or not deployment.is_replacement or self._now_s() < output.retry_s:
+        if not output.is_checked or not deployment.is_replacement or self._now_s() < output.retry_s:
             return
         try:
             if output.view.is_live:
@@ -187,7 +184,7 @@ class Publisher:
             output.missing_count = 0
         elif self._now_s() >= output.retry_s:
             self._note_missing(output)
-        if output.is_foreign or (output.prepared is not None and not output.prepared.mark.matches(topic_id, ends)):
+        if output.prepared is not None and not output.prepared.mark.matches(topic_id, ends):
             output.cancel()
         if published is None:
             return
@@ -232,7 +229,7 @@ class Publisher:
         return result if self._may_write(output) else None
 
     def _may_write(self, output: ViewOutput) -> bool:
-        is_ready = output.is_foreign is False and output.topic == output.view.topic and output.topic in self._topics
+        is_ready = output.is_checked and output.topic == output.view.topic and output.topic in self._topics
         return is_ready and self._now_s() >= output.retry_s and not self._services.commands.is_outdated
 
     def _needs_records(self, output: ViewOutput, result: Result) -> bool:

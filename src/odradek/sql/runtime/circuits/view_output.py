@@ -55,7 +55,6 @@ class ViewOutput:
 
     def __init__(self, view: CircuitView, added_s: float) -> None:
         self.view = view
-        self.added_s = added_s
         self.topic = view.topic
         # The view's result when the circuit last settled.
         self.result: Result | None = None
@@ -70,8 +69,8 @@ class ViewOutput:
         # See `CheckpointTurns`.
         self.saved_s = self.next_save_s = added_s
         self.saved_revision: tuple[int, TopicMark | None] | None = None
-        # Whether a server of an earlier release runs the view as a Streams application. None until that has been checked.
-        self.is_foreign: bool | None = None
+        # Whether its groups have been checked since its topic or its checkpoint changed.
+        self.is_checked = False
         self.complete_ms: int | None = None
         # The rest belongs to the elected publisher.
         self.is_new = True
@@ -97,7 +96,7 @@ class ViewOutput:
         if view.topic != self.topic:
             self.cancel()
             self.topic, self.position, self.published, self.shape, self.rejected = view.topic, None, None, None, None
-            self.is_foreign, self.is_new, self.outdated = None, True, None
+            self.is_checked, self.is_new, self.outdated = False, True, None
         if frame is None or view.is_stopped:
             self.result = None
         elif self.result is None or self.result.frame is not frame:
@@ -108,7 +107,7 @@ class ViewOutput:
         return self.result is not earlier
 
     def _take_checkpoint(self, reopened: Reopened) -> None:
-        self.unshown, self.is_foreign = reopened, None
+        self.unshown, self.is_checked = reopened, False
         if reopened.published is not None and reopened.result.mark is not None:
             self.published = Published(reopened.published, reopened.result.mark, reopened.result.saved_ms)
         if self.is_position_known:

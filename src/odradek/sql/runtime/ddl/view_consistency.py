@@ -10,17 +10,12 @@ from odradek.sql.engines.streaming.environment import Facts
 from odradek.sql.engines.streaming.properties import WithClause
 from odradek.sql.engines.views.plan import ViewPlan
 from odradek.sql.engines.views.transactions.discovery import with_transaction_log
-from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.catalog import Catalog
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.runtime.ddl.view_circuits import circuit_database
 from odradek.sql.runtime.ddl.view_inputs import read_steps
 
 _PARTIAL: Final = "The view is eventually consistent, so it can show part of a database transaction"
-_SKIP_CHECK: Final = (
-    "Creating a view of a source needs Read on the source's transaction topic. "
-    "To skip this check, add WITH (CONSISTENCY = 'EVENTUAL') before AS. The view still shows whole transactions."
-)
 
 
 def with_consistency(view: ViewPlan, old: Source | None, clause: WithClause, catalog: Catalog, facts: Facts) -> ViewPlan:
@@ -32,15 +27,9 @@ def with_consistency(view: ViewPlan, old: Source | None, clause: WithClause, cat
     is_in_circuit = circuit_database(view, catalog) is not None
     if is_in_circuit:
         view = replace(view, notices=(*view.notices, *_circuit_notices(stated, clause)))
-    # A circuit needs no log. During a rolling upgrade, a server of an earlier release runs the same plan, and does.
-    has_log = not is_in_circuit or _default_consistency(inputs, partitions) == "TRANSACTION"
-    if has_log and (stated or _default_consistency(inputs, partitions)) == "TRANSACTION":
-        try:
-            return with_transaction_log(view, clause.text("TRANSACTION_TOPIC"), facts)
-        except SqlError as error:
-            if stated is None:
-                error.hint = _SKIP_CHECK
-            raise
+    if (stated or _default_consistency(inputs, partitions)) == "TRANSACTION":
+        # A circuit follows its source's transaction topic itself.
+        return view if is_in_circuit else with_transaction_log(view, clause.text("TRANSACTION_TOPIC"), facts)
     if "TRANSACTION_TOPIC" in clause:
         raise clause.error("TRANSACTION_TOPIC", "TRANSACTION_TOPIC applies only with CONSISTENCY = 'TRANSACTION'.")
     if is_in_circuit or not _has_database_changes(view.topics, catalog):

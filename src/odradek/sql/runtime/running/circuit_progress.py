@@ -14,8 +14,7 @@ from odradek.sql.language.catalog.databases import DatabaseSource
 from odradek.sql.runtime.circuits.circuit import Circuit, ReturnDeadline
 from odradek.sql.runtime.circuits.publication import Publication
 from odradek.sql.runtime.circuits.view_output import Result, ViewOutput
-from odradek.sql.runtime.ddl.view_query import view_plan_of
-from odradek.sql.runtime.running.view_progress import BEHIND_S, ViewProgress
+from odradek.sql.runtime.running.view_progress import BEHIND_S
 from odradek.sql.runtime.server.cluster import Cluster
 
 _POLL_S: Final = 0.1
@@ -68,7 +67,7 @@ class CircuitProgress:
         """A view that needs a new plan, or a repair by hand, is wrong instead."""
         view = self._view
         if view.is_remote:
-            return self._output.own_position is None and not self._output.is_foreign
+            return self._output.own_position is None
         return view.state is None and not any(
             member.is_outdated or member.mismatch or member.table_problem for member in (view, *view.ancestors)
         )
@@ -88,7 +87,7 @@ class CircuitProgress:
     @property
     def topic_complete_ms(self) -> dict[str, int]:
         output, result = self._output, self._output.result
-        if result is not None and (output.is_foreign or (not self.is_output_held and output.has_published(result))):
+        if result is not None and not self.is_output_held and output.has_published(result):
             output.note_complete(result.frame.complete_ms)
         return self._by_database(self._published_complete_ms() if self._view.has_rested else output.complete_ms)
 
@@ -98,7 +97,7 @@ class CircuitProgress:
     @property
     def is_topic_backfilling(self) -> bool:
         output = self._output
-        return self.is_backfilling or (output.result is not None and output.own_position is None and not output.is_foreign)
+        return self.is_backfilling or (output.result is not None and output.own_position is None)
 
     @property
     def is_output_held(self) -> bool:
@@ -193,19 +192,9 @@ class CircuitProgress:
                 return output.has_published(result)
 
         def has_ended() -> bool:
-            return bool(output.is_foreign) or output.failure is not None or is_done() or (view.is_stopped and not view.is_remote)
+            return output.failure is not None or is_done() or (view.is_stopped and not view.is_remote)
 
-        if not await publication.wait_until(output, has_ended, pause):
-            return False
-        if not output.is_foreign:
-            return is_done()
-
-        async def while_foreign() -> bool:
-            return await pause() and output.is_foreign is not False
-
-        deployment = view.deployment
-        former = ViewProgress(self._cluster, deployment.application_id, view_plan_of(deployment.query))
-        return await former.catch_up(while_foreign) or (output.is_foreign is False and await self.catch_up(pause))
+        return await publication.wait_until(output, has_ended, pause) and is_done()
 
     async def _position_test(self) -> Callable[[], bool]:
         """Without rows of its own, an engine can only compare the position with the end of the transaction topic."""

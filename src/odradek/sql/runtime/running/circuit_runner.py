@@ -60,11 +60,11 @@ class CircuitRunner(Runner):
 
     @property
     def runs_elsewhere(self) -> bool:
-        return self._is_embedded and bool(self.publication.servers or self.view_output.is_foreign)
+        return self._is_embedded and bool(self.publication.servers)
 
     @property
     def reports_status(self) -> bool:
-        return self.publication.is_elected and self.view_output.is_foreign is False
+        return self.publication.is_elected and self.view_output.is_checked
 
     @property
     def has_joined(self) -> bool:
@@ -72,8 +72,8 @@ class CircuitRunner(Runner):
 
     @property
     def has_taken_over(self) -> bool:
-        """Whether the view's own topic has got a result of the circuit, and no server of an earlier release runs the view."""
-        return self.member.is_live and self.member.was_published and self.view_output.is_foreign is False
+        """Whether the view's own topic has got a result of the circuit."""
+        return self.member.is_live and self.member.was_published and self.view_output.is_checked and self.view_output.failure is None
 
     def _update_denial(self) -> None:
         self._checks_owner |= self.member.is_remote and self.publication.is_checked
@@ -123,8 +123,6 @@ class CircuitRunner(Runner):
         """Wait until the view has the records that exist now, unless it cannot advance."""
 
         async def pause() -> bool:
-            if self.view_output.is_foreign:
-                await asyncio.sleep(_RECOVERY_POLL_S)
             if self.member.is_remote:
                 self.check_owner()
             return self.is_active
@@ -168,7 +166,7 @@ class CircuitRunner(Runner):
 
         def has_stopped() -> bool:
             position = output.own_position
-            return not is_wanted() or bool(output.is_foreign) or (position is not None and (position.stopped_at or 0) >= count)
+            return not is_wanted() or (position is not None and (position.stopped_at or 0) >= count)
 
         await self.publication.wait_until(output, has_stopped)
 

@@ -76,11 +76,9 @@ class CircuitUpkeep:
             self._queries.demand_circuits(sources)
 
     async def _remove_applications(self, runners: Sequence[CircuitRunner]) -> None:
-        """Once the circuit has published a view, remove what an earlier release has stored for it, and a replacement's staging topic."""
-        self._cleaned.intersection_update(runners)
-        for runner in runners:
-            if runner.view_output.is_foreign:
-                self._cleaned.discard(runner)
+        """Once a view is published, remove its Streams application (data formats up to 8), and a replacement's staging topic."""
+        # A publication also fails if a server has started the application again.
+        self._cleaned.intersection_update(runner for runner in runners if runner.view_output.failure is None)
         due = [runner for runner in runners if runner not in self._cleaned and runner.has_taken_over]
         if not due or self._services.loop.time() < self._retry_s:
             return

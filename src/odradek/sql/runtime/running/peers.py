@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import hmac
 import ssl
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from http.client import HTTPException
 from typing import Final, TypeVar
@@ -22,7 +21,6 @@ from odradek.web.exchange import exchanged
 
 T = TypeVar("T")
 
-PEER_HEADER: Final = "x-odradek-peer"
 KEY_HEADER: Final = "x-odradek-peer-key"
 _TIMEOUT_S: Final = 5.0
 
@@ -39,28 +37,23 @@ class TableRead(msgspec.Struct, frozen=True):
 class Peers:
     """`endpoint` is this server's advertised address. A server that requires authentication has `keys`.
 
-    Earlier releases know only `token`, which is derived from the users file. It is accepted while `is_token_current`.
     Any member of a query's group can advertise any address, so requests go only to loopback or to a server that `--tls-ca` verifies.
     """
 
     endpoint: HostInfo
-    token: str | None = None
     tls: ssl.SSLContext | None = None
     # A server on this machine may use the other scheme, so that one without a certificate can join.
     loopback_tls: ssl.SSLContext | None = None
     _with_other_scheme: set[HostInfo] = field(default_factory=set)
     has_ca: bool = False
     keys: PeerKeys | None = None
-    is_token_current: Callable[[], bool] = lambda: True
 
     async def admits(self, headers: Mapping[str, str]) -> bool:
         """Whether a request comes from a server of this service. Raises ClientError and TimeoutError."""
-        if self.token and self.is_token_current() and hmac.compare_digest(headers.get(PEER_HEADER, "").encode(), self.token.encode()):
-            return True
         return self.keys is None or (KEY_HEADER in headers and await self.keys.accepts(headers[KEY_HEADER]))
 
     async def _send(self, host: HostInfo, route: str, body: object) -> Reply:
-        headers = {"Content-Type": "application/json", **({PEER_HEADER: self.token} if self.token else {})}
+        headers = {"Content-Type": "application/json"}
         if self.keys is not None and host in self.keys.published_s:
             headers[KEY_HEADER] = self.keys.key_for(host)
         data, is_local = msgspec.json.encode(body), is_loopback(host.host)
@@ -87,11 +80,11 @@ class Peers:
         """Call one of the routes under `/internal`, which never forward. Raises StoreUnavailable."""
         if parse_host(str(host)) != host:
             raise StoreUnavailable(f"a group member advertises the invalid address {str(host)!r}")
-        if (self.token or self.keys) and not is_loopback(host.host) and not (self.tls and self.has_ca):
-            raise StoreUnavailable(f"the server at {host} cannot be verified, so it gets no token; pass --tls-certificate and --tls-ca")
+        if self.keys is not None and not is_loopback(host.host) and not (self.tls and self.has_ca):
+            raise StoreUnavailable(f"the server at {host} cannot be verified, so it gets no key; pass --tls-certificate and --tls-ca")
         try:
             async with asyncio.timeout(_TIMEOUT_S):
-                if self.keys is not None and self.token is None and host not in self.keys.published_s:
+                if self.keys is not None and host not in self.keys.published_s:
                     await self.keys.publish(host)
                 reply = await self._send(host, route, body)
                 if self.keys is not None and reply.status == 403:

@@ -228,9 +228,6 @@ class PersistentQueries:
 
     async def check_servers(self, record_version: int) -> None:
         """Raises SqlError unless the other servers can apply such a command. It would stop a server of an earlier release."""
-        for runner in self.runners.values():
-            if isinstance(runner, CircuitRunner) and runner.view_output.is_foreign and self._peers is not None:
-                raise SqlError("A server of an earlier release has to be upgraded first.")
         for host in await self.other_servers():
             assert self._peers is not None
             try:
@@ -256,7 +253,7 @@ class PersistentQueries:
         return await asyncio.to_thread(lambda: {query_id: runner.usage() for query_id, runner in views.items()})
 
     async def view_usage(self) -> dict[str, ViewUsage]:
-        """Like `local_view_usage`, summed over the servers. One that does not respond, or runs an earlier release, is omitted."""
+        """Like `local_view_usage`, summed over the servers. One that does not respond is omitted."""
         remote = [self._usage_at(host) for host in await self.other_servers()]
         return total_usage(await asyncio.gather(self.local_view_usage(), *remote))
 

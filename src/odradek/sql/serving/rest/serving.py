@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import hashlib
-import hmac
 import logging
 import socket
 import ssl
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -27,7 +25,6 @@ from odradek.sql.runtime.server.settings import (
     ALLOWED_ORIGINS,
     AUTHENTICATION,
     CONNECTIONS_MAX,
-    SERVICE_ID,
     USER_PERCENT_MAX,
     SqlSettings,
 )
@@ -35,12 +32,9 @@ from odradek.sql.serving.rest.application import Application
 from odradek.sql.serving.rest.exchange import DELIMITED, KSQL_JSON, PROTOBUF
 from odradek.sql.serving.sessions.engine import Engine
 from odradek.streams.assignment.task_id import HostInfo
-from odradek.web.access.access import Access
-from odradek.web.access.file_access import FileAccess
 from odradek.web.access.settings import AccessSettings, open_access
 from odradek.web.host import ORIGIN_HEADERS, Host, HostSettings
 from odradek.web.http2_serving import serving_http2
-from odradek.web.login import read_users_file
 from odradek.web.negotiation import JSON_TYPE, MediaTypes
 from odradek.web.passive import serving_passive
 from odradek.web.periodic import repeating
@@ -89,7 +83,7 @@ async def serving_sql(settings: SqlSettings, options: ServerOptions) -> AsyncIte
     async with AsyncExitStack() as stack:
         sockets = [stack.enter_context(one) for one in bound_sockets(options.address)]
         access = await stack.enter_async_context(open_access("sql", options.access, access_client(settings)))
-        peers = _with_token(_peers(options, sockets[0].getsockname()[1]), settings, options, access)
+        peers = _peers(options, sockets[0].getsockname()[1])
         names = [peers.endpoint.host, *options.allowed_hosts]
         hosting = HostSettings(
             address=options.address,
@@ -203,14 +197,6 @@ def _check_authentication(settings: SqlSettings, options: ServerOptions) -> None
         )
     if not is_loopback(options.address.host):
         log.warning("the SQL server has no authentication and is not limited to loopback; pass --users FILE")
-
-
-def _with_token(peers: Peers, settings: SqlSettings, options: ServerOptions, access: Access) -> Peers:
-    if not isinstance(access, FileAccess) or options.access.users is None:
-        return peers
-    token = hmac.new(read_users_file(options.access.users), settings[SERVICE_ID].encode(), hashlib.sha256).hexdigest()
-    users_at_start = access.users
-    return replace(peers, token=token, is_token_current=lambda: access.users is users_at_start)
 
 
 def _peers(options: ServerOptions, port: int) -> Peers:

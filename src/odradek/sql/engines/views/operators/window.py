@@ -13,6 +13,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, final
 
+from odradek.sql.engines.upgrades import window_sqlstate
 from odradek.sql.engines.views.encoding import END, Change, pack, row_decoder, unpack
 from odradek.sql.engines.views.operators.base import PAGE_ROWS, Operator, Resources, cost_of
 from odradek.sql.engines.views.operators.frames import COPY_BYTES, Segment, row_of
@@ -22,7 +23,6 @@ from odradek.sql.engines.views.plan import WindowStep
 from odradek.sql.engines.views.problems import OVER_LIMIT, RowProblems
 from odradek.sql.errors import SqlError
 from odradek.sql.language.types.sql_types import Row
-from odradek.sql.released_errors import window_sqlstate
 from odradek.sql.sqlstates import sqlstate_of, tagged, untagged
 from odradek.streams.stores.backend import iterate
 
