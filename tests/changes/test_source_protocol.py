@@ -3,14 +3,9 @@
 import pytest
 
 from odradek.changes.catalog import (
-    Catalog,
     CatalogColumn,
-    CatalogProgress,
-    CatalogSource,
     CatalogTable,
-    SourcePhase,
     TableStatus,
-    catalog_record,
 )
 from odradek.changes.readability import (
     Action,
@@ -21,12 +16,10 @@ from odradek.changes.readability import (
     action_of,
     decide,
     report_for_events,
-    source_report,
 )
 from odradek.changes.source_state import MARKS_MAX, Mark, SourceState, TableFacts
 from odradek.client.admin.core.offset_calls import Committed
-from odradek.services.upstream.source_groups.offsets import Heartbeat, status_record
-from odradek.services.upstream.source_groups.reader import latest_report
+from odradek.services.upstream.source_groups.offsets import status_record
 
 NOW_MS = 1_800_000_000_000
 
@@ -101,15 +94,6 @@ def test_a_table_is_ready_only_while_its_source_is_settled():
     assert [state.table_status(facts)[0] for facts in variants] == ["ready", "repairing", "blocked", "snapshotting"]
     state.on_unsettled()
     assert state.table_status(table)[0] == "catching_up"
-
-
-def test_only_a_later_heartbeat_of_release_0_4_overrides_the_catalog():
-    catalog = Catalog()
-    for entry in (CatalogSource("app", "mysql", "app.transaction"), CatalogProgress(SourcePhase.STREAMING, 50, "1:4", 10)):
-        catalog.apply(*catalog_record(entry))
-    heartbeats = [Heartbeat("app", 40), Heartbeat("app", 60, complete_ms=10), Heartbeat("app", 60)]
-    reports = [latest_report(catalog, [heartbeat]) for heartbeat in heartbeats]
-    assert reports == [source_report(catalog), source_report(catalog), SourceReport("app", 60, 60)]
 
 
 @pytest.mark.parametrize(

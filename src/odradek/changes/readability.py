@@ -109,7 +109,7 @@ def _source_verdict(table: TableReport, source: SourceReport | None, limit_ms: i
     if source is None:
         if limit_ms is None:
             return None
-        text = f"The source of the topic {topic} has not reported its progress. Check that its connector runs."
+        text = f"The source of the topic {topic} has not reported its progress. Check that its connector runs on release 0.7.0 or later."
         return Verdict(Action.WAIT if is_settling else Action.FAIL, Subject.SOURCE, text)
     remedy = f"Run `odradek connect status {source.connector}`."
     if source.snapshot_since_ms is not None and (limit_ms is not None or now_ms - source.snapshot_since_ms > _LONG_SNAPSHOT_MS):

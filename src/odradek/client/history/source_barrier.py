@@ -1,7 +1,7 @@
 """Lets an application wait until a source with `table.catalog=true` has published everything that its database has committed.
 
 The request has no token, so the source's task responds in the topic `PREFIX.barrier` instead of the catalog, once its changes and its
-catalog are in Kafka. The caller needs only Write and Read on that topic. A worker of release 0.4 knows only this form.
+catalog are in Kafka. The caller needs only Write and Read on that topic.
 """
 
 from __future__ import annotations

@@ -68,8 +68,8 @@ class OrderedTopics:
     def unsettled_topics(self, horizon_ms: int) -> set[str]:
         """The topics that an END record after the horizon lists as unsettled.
 
-        A worker of release 0.5 ends a transaction without a row that it cannot write, and changes the catalog only then. Later releases
-        change the catalog first. So ALL_TOPICS is ignored, with which the tables in repair would hold back all others.
+        In data format 8, an END record can precede the catalog's record about a row that its transaction lacks. In later formats,
+        the catalog changes first. So ALL_TOPICS is ignored, with which the tables in repair would hold back all others.
         """
         if self._boundaries is None:
             return set()

@@ -11,8 +11,7 @@ from collections.abc import Collection
 from typing import Final, final
 
 from odradek.base.clock_steps import CLOCK_STEPS
-from odradek.changes.catalog import Catalog
-from odradek.changes.readability import Reader, SourceReport, TableReport, decide, report_for_events
+from odradek.changes.readability import Reader, SourceReport, TableReport, decide, report_for_events, source_report
 from odradek.changes.source_types import SourceTable
 from odradek.changes.transactions import is_unsettled
 from odradek.client.admin.admin_client import AdminClient, wall_clock_ms
@@ -41,23 +40,22 @@ class SourceReports:
         """A result younger than `age_s_max` is kept."""
         record = self._record(topic)
         await record.refresh(age_s_max)
+        if record.catalog is not None:
+            return
         if is_table:
-            await self._groups.refresh_table(topic, record.catalog, age_s_max)
+            await self._groups.refresh_table(topic, age_s_max)
         if follows_progress:
-            await self._groups.refresh_source(topic, record.catalog, age_s_max)
-
-    async def refresh_source(self, topic: str, published: Catalog) -> None:
-        """For a caller that follows the catalog itself, and passes it to `source`."""
-        await self._groups.refresh_source(topic, published, 0.0)
+            await self._groups.refresh_source(topic, age_s_max)
 
     def table(self, topic: str, *, includes_routine: bool = False) -> TableReport:
         """See `report_for_events`."""
         record = self._record(topic)
-        table = self._groups.table(topic, record.catalog) or record.table
+        table = self._groups.table(topic) if record.catalog is None else record.table
         return TableReport(topic) if table is None else report_for_events(table, includes_routine=includes_routine)
 
-    def source(self, topic: str, published: Catalog | None = None) -> SourceReport | None:
-        return self._groups.source(topic, published or self._record(topic).catalog)
+    def source(self, topic: str) -> SourceReport | None:
+        catalog = self._record(topic).catalog
+        return self._groups.source(topic) if catalog is None else source_report(catalog)
 
     def _record(self, topic: str) -> TableRecord:
         if topic not in self._records:

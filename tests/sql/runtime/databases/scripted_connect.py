@@ -9,9 +9,17 @@ from unittest import mock
 from urllib.parse import urlsplit
 
 from odradek.base.clock_steps import CLOCK_STEPS
-from odradek.changes.catalog import ROW_KEY, CatalogColumn, CatalogSource, CatalogTable, TableStatus, catalog_record
+from odradek.changes.catalog import (
+    ROW_KEY,
+    CatalogColumn,
+    CatalogProgress,
+    CatalogSource,
+    CatalogTable,
+    SourcePhase,
+    TableStatus,
+    catalog_record,
+)
 from odradek.client import Admin, NewTopic, blocking
-from odradek.services.upstream.source_groups.offsets import Heartbeat, write_heartbeat
 from odradek.sql.serving.reads import planning
 
 # While a scripted worker runs, this stands for the present time, so that its sources stay fresh without reporting again.
@@ -34,8 +42,8 @@ class ScriptedConnect:
         self._bootstrap, self._producer = bootstrap, producer
         self.tables, self.connectors, self.failures, self.problems = {}, {}, {}, []
         self.task = {"id": 0, "state": "RUNNING"}
-        # Whether it reports as release 0.4 does, which has no progress records.
-        self.has_heartbeats = True
+        # Whether a new catalog starts with a progress record that never gets stale.
+        self.reports_progress = True
         self._topics = set()
 
     def publish(self, prefix, *entries):
@@ -43,6 +51,8 @@ class ScriptedConnect:
         if new := {f"{prefix}.catalog", f"{prefix}.transaction", *tables} - self._topics:
             asyncio.run(self._create(new))
             self._topics |= new
+        if self.reports_progress and f"{prefix}.catalog" in new:
+            entries = (CatalogProgress(SourcePhase.STREAMING, FAR_FUTURE_MS, complete_ms=FAR_FUTURE_MS), *entries)
         for key, value in map(catalog_record, entries):
             self._producer.send(f"{prefix}.catalog", value, key=key)
         self._producer.flush()
@@ -50,8 +60,6 @@ class ScriptedConnect:
     async def _create(self, topics):
         async with Admin(self._bootstrap) as admin:
             (await admin.create_topics({topic: NewTopic(1, 1, {"cleanup.policy": "compact"}) for topic in topics})).all()
-            if self.has_heartbeats:
-                await write_heartbeat(admin, topics, Heartbeat("scripted", FAR_FUTURE_MS))
 
     def respond(self, method, path, query, body):
         if method in self.failures and "force=true" not in query:

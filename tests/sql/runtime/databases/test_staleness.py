@@ -11,7 +11,6 @@ from odradek.changes.catalog import CatalogProgress, SourcePhase, TableStatus
 from odradek.client import Admin, NewTopic, TopicPartition, blocking
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.history.source_barrier import READING
-from odradek.services.upstream.source_groups.offsets import Heartbeat, write_heartbeat
 from odradek.sql import SqlError, subscribe
 from odradek.sql.runtime.databases import source_catalogs, source_health
 from odradek.sql.serving.reads import database_reads, fresh_reads
@@ -31,7 +30,7 @@ def clock(monkeypatch, platform, shop):
     clock = SimpleNamespace(ms=wall_clock_ms() - 600_000)
     for module in (database_reads, source_catalogs, source_health):
         monkeypatch.setattr(module, "wall_clock_ms", lambda: clock.ms)
-    monkeypatch.setattr(platform.worker, "has_heartbeats", False)
+    monkeypatch.setattr(platform.worker, "reports_progress", False)
     shop.create(clauses="WITH (STALENESS_LIMIT = '10 SECONDS')")
     advance(shop, clock, 0, staleness_s=0)
     return clock
@@ -87,17 +86,12 @@ def test_the_delays_of_a_source_and_its_view_add_up(shop, clock, platform):
         shop.run("SELECT * FROM @_count").fetchall()
 
 
-def test_a_source_stays_readable_when_its_task_returns_to_a_worker_of_release_0_4(shop, clock, platform):
-    async def beat():
-        async with Admin(platform.bootstrap) as admin:
-            await write_heartbeat(admin, [shop.orders.topic], Heartbeat("scripted", clock.ms))
+def test_a_source_whose_worker_writes_no_progress_is_rejected_with_advice(shop, platform, monkeypatch):
+    monkeypatch.setattr(platform.worker, "reports_progress", False)
+    shop.create()
 
-    clock.ms += 60_000
-    with pytest.raises(SqlError, match="stopped or disconnected"):
+    with pytest.raises(SqlError, match=r"has not reported its progress\. Check that its connector runs on release 0\.7\.0 or later"):
         shop.run("SELECT * FROM @.orders").fetchall()
-    asyncio.run(beat())
-    eventually(lambda: shown(shop, "SHOW SOURCES"), ["0.0"])
-    assert shop.run("SELECT * FROM @.orders").fetchall() == []
 
 
 def test_a_fill_holds_back_only_the_reads_of_its_column_and_hides_no_staleness(shop, clock):
@@ -127,44 +121,32 @@ def test_a_fill_holds_back_only_the_reads_of_its_column_and_hides_no_staleness(s
         assert "is not complete yet" in str(result.warnings), query
 
 
-@pytest.mark.parametrize("is_release_0_4", [False, True])
-def test_a_read_of_own_writes_waits_for_its_confirmation(shop, clock, platform, monkeypatch, is_release_0_4):
+def test_a_read_of_own_writes_waits_for_its_confirmation(shop, clock, platform, monkeypatch):
     topic, requests = f"{shop.name}.barrier", []
 
     async def prepare():
         async with Admin(platform.bootstrap) as admin:
             (await admin.create_topics({topic: NewTopic(1, 1)})).all()
-            if is_release_0_4:
-                clock.ms += 6_000
-                await write_heartbeat(admin, [shop.orders.topic], Heartbeat("old", clock.ms))
 
     def is_repeated():
         requests.extend(consumer.get_many(timeout_s=0.1))
         return len(requests) >= 2
 
-    def is_answered_by_release_0_4():
-        producer.send(topic, b"1000000", key=b"reached")
-        return read.done()
-
     asyncio.run(prepare())
-    monkeypatch.setattr(fresh_reads, "_RESEND_S", 5.0 if is_release_0_4 else 0.2)
+    monkeypatch.setattr(fresh_reads, "_RESEND_S", 0.2)
     eventually(lambda: shown(shop, "SHOW SOURCES"), ["0.0"])
     shop.run("SET 'ksql.query.read.your.writes' = 'true'")
     with (
         ThreadPoolExecutor() as pool,
         blocking.Consumer(platform.bootstrap, READING) as consumer,
-        blocking.Producer(platform.bootstrap) as producer,
     ):
         consumer.assign([TopicPartition(topic, 0)])
         read = pool.submit(lambda: shop.run("SELECT count(*) FROM @.orders").fetchall())
-        if is_release_0_4:
-            wait_until(is_answered_by_release_0_4)
-        else:
-            shop.publish(CatalogProgress(SourcePhase.STREAMING, clock.ms, "0/1", clock.ms, confirmed=("another server's",)))
-            wait_until(is_repeated)
-            assert not read.done()
-            # A source that is behind confirms the first request after it was repeated.
-            shop.publish(CatalogProgress(SourcePhase.STREAMING, clock.ms, "0/1", clock.ms, confirmed=(requests[0].value.decode(),)))
+        shop.publish(CatalogProgress(SourcePhase.STREAMING, clock.ms, "0/1", clock.ms, confirmed=("another server's",)))
+        wait_until(is_repeated)
+        assert not read.done()
+        # A source that is behind confirms the first request after it was repeated.
+        shop.publish(CatalogProgress(SourcePhase.STREAMING, clock.ms, "0/1", clock.ms, confirmed=(requests[0].value.decode(),)))
         assert len(read.result()) == 1
 
 

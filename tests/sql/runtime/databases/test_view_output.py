@@ -8,13 +8,13 @@ from contextlib import contextmanager
 import pytest
 from msgspec.structs import replace
 
-from odradek.changes.catalog import CatalogProgress, SourcePhase, TableStatus
+from odradek.changes.catalog import TableStatus
 from odradek.changes.view_status import ViewCondition, ViewStatus, reason_of, view_warning
 from odradek.client import TopicPartition
 from odradek.connect.tasks import sink_inputs
 from odradek.sql import SqlError
 from odradek.sql.runtime.running import view_reports
-from tests.sql.runtime.databases.scripted_connect import FAR_FUTURE_MS, table
+from tests.sql.runtime.databases.scripted_connect import table
 from tests.sql.runtime.databases.test_source_statements import platform, shop  # noqa: F401
 from tests.support.polling import eventually, wait_until
 
@@ -118,8 +118,6 @@ def test_view_holds_its_output_while_its_source_is_repaired_or_migrated(shop, pl
 def test_sink_of_a_followed_table_reports_its_source(shop, platform):
     shop.create()
     shop.publish(replace(shop.orders, status=TableStatus.BLOCKED, problem="cents has NaN", filling=("cents",)))
-    # The scripted connector writes no progress, so a reader would otherwise take it for one of release 0.4.
-    shop.publish(CatalogProgress(SourcePhase.STREAMING, FAR_FUTURE_MS, complete_ms=FAR_FUTURE_MS))
 
     with sink_status(platform, shop.orders.topic) as status:
         wait_until(lambda: "because cents has NaN" in status())

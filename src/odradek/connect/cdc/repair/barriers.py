@@ -25,7 +25,7 @@ _REREAD_RECORDS: Final = 16
 
 
 class Requests(NamedTuple):
-    """`offset` is that of the last request without a token, as release 0.4 sends them. Its response covers the earlier ones."""
+    """`offset` is that of the last request without a token, as `await_barrier` sends them. Its response covers the earlier ones."""
 
     tokens: tuple[str, ...]
     offset: int

@@ -160,7 +160,7 @@ class CatalogTopic:
         if not ready:
             return list(tables)
         await self._parts.output.flush()
-        # Without a heartbeat, a reader of release 0.4 could not notice that the source has stopped.
+        # A reader with a staleness limit rejects a ready table whose source has not reported its progress.
         await self._progress.report_progress()
         ends = await self._parts.topics.ends(*ready.values())
         offsets = {name: tuple(ends[partition] for partition in topic.partitions) for name, topic in ready.items()}
@@ -175,7 +175,7 @@ class CatalogTopic:
         is_listed = self._watch.shapes.keys() <= self._descriptions.keys()
         if self._published.source != self._source and is_listed:
             records.append(catalog_record(self._source))
-        # A reader of release 0.5 ignores a topic that starts with many records of an unknown kind.
+        # A reader takes a topic that starts with only views and sequences for an application's (`TableRecord`).
         if is_listed or self._published.source is not None:
             records += [*self._changed_views(), *self._changed_sequences()]
         if records:

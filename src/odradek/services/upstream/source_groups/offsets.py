@@ -36,12 +36,12 @@ _EXPANDED_BYTES_MAX: Final = 1 << 20
 _OFFSETS_TOPIC: Final = "__consumer_offsets"
 _STATUS_OFFSETS: Final = {Condition.DOUBTFUL: (1 << 52) + 1, Condition.DIFFERENT: (1 << 52) + 2}
 _DESCRIPTION_OFFSET: Final = 1 << 53
-# Releases up to 0.4 commit a status at offset 0, and encode DOUBTFUL only in these first words. Their readers still need them.
+# In data formats up to 7, a status is at offset 0, and encodes DOUBTFUL only in these first words.
 DOUBT_PREFIX: Final = "the connector "
 
 
 class Heartbeat(msgspec.Struct, frozen=True):
-    """Its offset is `polled_ms`. The times are as in `CatalogProgress`, but release 0.4 did not measure `complete_ms`."""
+    """Its offset is `polled_ms`. The times are as in `CatalogProgress`. `complete_ms` is absent in data format 7."""
 
     connector: str
     polled_ms: int

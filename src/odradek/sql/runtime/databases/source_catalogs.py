@@ -25,7 +25,6 @@ from odradek.changes.readability import SourceReport, source_report
 from odradek.client import BrokerError, ClientError, ConsumerRecord, TopicPartition
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.services.state_topics import StateTopics
-from odradek.services.upstream.source_watch import SourceReports
 from odradek.sql.language.catalog.databases import DatabaseSource, SourceChange
 from odradek.sql.runtime.databases.table_definitions import collation_change, next_change, table_version
 from odradek.sql.runtime.ddl.enum_labels import with_renamed_labels
@@ -46,7 +45,6 @@ _ATTEMPT_S_MAX: Final = 2.0
 # A read from local state must not wait long for the brokers.
 LOOKUP_S_MAX: Final = 2.0
 DENIED_RETRY_S: Final = 300.0
-_HEARTBEAT_POLL_S: Final = 2.0
 _READING: Final[dict[str, object]] = {"isolation.level": "read_committed", "allow.auto.create.topics": "false"}
 
 
@@ -67,7 +65,6 @@ class SourceCatalog:
         self._services = services
         self._name, self._topic = database.name, database.catalog_topic
         self._reader: StateTopics | None = None
-        self._reports = SourceReports(services.cluster.admin, timeout_s=LOOKUP_S_MAX, denied_retry_s=DENIED_RETRY_S)
         self._has_topic = asyncio.Event()
         self._is_open = asyncio.Event()
         self._is_due = asyncio.Event()
@@ -98,12 +95,7 @@ class SourceCatalog:
     @property
     def report(self) -> SourceReport | None:
         """How far the source has come. It ages while the catalog cannot be read."""
-        return self._reports.source(self._topic, self.published)
-
-    @property
-    def is_of_earlier_release(self) -> bool:
-        """Whether the worker that has run the source last writes no progress records."""
-        return self.published.progress is None or self.report != source_report(self.published)
+        return source_report(self.published)
 
     def table(self, collection: str) -> CatalogTable | None:
         return self.published.tables.get(collection) if self.is_listed else None
@@ -125,12 +117,6 @@ class SourceCatalog:
         with suppress(ClientError, TimeoutError):
             async with asyncio.timeout(LOOKUP_S_MAX):
                 await self.catch_up()
-        await self._reports.refresh_source(self._topic, self.published)
-
-    async def _keep_reading_heartbeats(self) -> None:
-        while True:
-            await self._reports.refresh_source(self._topic, self.published)
-            await asyncio.sleep(_HEARTBEAT_POLL_S)
 
     @contextmanager
     def confirmation(self, token: str) -> Iterator[asyncio.Future[str]]:
@@ -247,15 +233,14 @@ class SourceCatalog:
             await reader.catch_up()
             self._reader = reader
             self._is_open.set()
-            background = [asyncio.create_task(self._keep_declaring()), asyncio.create_task(self._keep_reading_heartbeats())]
+            declaring = asyncio.create_task(self._keep_declaring())
             try:
                 await reader.diverged()
             finally:
                 self._is_open.clear()
                 self._reader = None
-                for task in background:
-                    task.cancel()
-                await asyncio.wait(background)
+                declaring.cancel()
+                await asyncio.wait([declaring])
 
     async def _keep_declaring(self) -> None:
         delays_s = _RETRIES_S.delays()

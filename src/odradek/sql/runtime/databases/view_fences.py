@@ -68,7 +68,7 @@ class ViewFences:
         catalog = self._catalogs.with_transaction_topic(log.topic)
         if catalog is not None:
             await catalog.catch_up()
-        if catalog is None or catalog.is_of_earlier_release:
+        if catalog is None or catalog.published.progress is None:
             return await has_unsettled_topic(self._cluster.admin, log.topic, log.collections)
         tables = log.collections.items()
         return not all(is_in_commit_order(catalog.table(collection), read_columns(self._plan, topic)) for topic, collection in tables)

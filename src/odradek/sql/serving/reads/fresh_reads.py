@@ -17,7 +17,6 @@ from odradek.changes.channels import REQUEST_KEY, barrier_topic
 from odradek.changes.commits.positions import identifies_server, parse_position
 from odradek.client import Producer
 from odradek.client.errors import ClientError
-from odradek.client.history.source_barrier import READING, await_barrier
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import INCOMPLETE
 from odradek.sql.language.binder.names import matching
@@ -105,10 +104,6 @@ class _Barrier:
     async def _request(self, producer: Producer, token: str, confirmation: asyncio.Future[str]) -> str:
         if not self.catalog.is_listed:
             await self.catalog.catch_up()
-        if self.catalog.is_of_earlier_release:
-            async with self._cluster.new_consumer(extra=dict(READING)) as consumer:
-                await await_barrier(producer, consumer, self._prefix)
-            return ""
         await producer.send(barrier_topic(self._prefix), token.encode(), key=REQUEST_KEY, partition=0)
         # A timeout must not cancel the confirmation.
         return await asyncio.shield(confirmation)
@@ -195,12 +190,7 @@ class FreshReads:
     async def _pass_barrier(self, database: DatabaseSource) -> str:
         """Return the source's `confirmed_output`, or an empty text if that is unknown."""
         output = await self._barrier(database).wait()
-        catalog = self._catalogs.of(database)
-        # Otherwise the confirmation was itself a record of the catalog.
-        if catalog.is_of_earlier_release:
-            output = ""
-            await catalog.catch_up()
-        await catalog.declare_tables()
+        await self._catalogs.of(database).declare_tables()
         return output
 
     async def await_rows(self, query: Query, permissions: Permissions, settings: SqlSettings, deadline_s: float) -> None:
