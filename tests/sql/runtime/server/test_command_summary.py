@@ -119,7 +119,7 @@ def switch(server):
 
     async def enter_phases():
         for deployment in list(shared.state.replacements.values()):
-            replacement = Replacement(shared, server.engine.queries, deployment.query.id)
+            replacement = Replacement(shared, server.engine.queries.runners, server.engine.queries.catch_up, deployment.query.id)
             for phase in ("CATCHING_UP", "SWITCHING", "LIVE"):
                 await replacement._enter(phase, shared.state.deployments[deployment.query.id])
 

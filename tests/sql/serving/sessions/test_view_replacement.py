@@ -94,7 +94,7 @@ def test_no_row_goes_back_when_a_server_pauses_the_old_query_late(service, sql, 
     async def pass_and_wait(self):
         result = await pass_old_query(self)
         if not has_passed.is_set():
-            self._queries.runners[self._id].is_held_by_test = True
+            self._runners[self._id].is_held_by_test = True
             has_passed.set()
             await asyncio.to_thread(may_switch.wait, 60)
         return result

@@ -8,16 +8,14 @@ import shutil
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from odradek.base.errors import OdradekError
+from odradek.sql.runtime.circuits.circuits import Circuits
 from odradek.sql.runtime.running.circuit_runner import CircuitRunner
 from odradek.sql.runtime.running.lag_log import REPEAT_S
 from odradek.sql.runtime.running.view_reports import CHECK_S, ViewReports
 from odradek.sql.runtime.server.services import Services
-
-if TYPE_CHECKING:
-    from odradek.sql.runtime.running.persistent import PersistentQueries
 
 log = logging.getLogger("odradek.sql")
 
@@ -31,12 +29,13 @@ class CircuitUpkeep:
     def __init__(
         self,
         services: Services,
-        queries: PersistentQueries,
+        circuits: Circuits,
+        demand_circuits: Callable[[Collection[str]], None],
         internal_topics: Callable[[str, Collection[str]], list[str]],
         directory: Callable[[str], Path],
     ) -> None:
         self.reports: dict[CircuitRunner, ViewReports] = {}
-        self._services, self._queries = services, queries
+        self._services, self._circuits, self._demand_circuits = services, circuits, demand_circuits
         self._internal_topics, self._directory = internal_topics, directory
         # The views without any remains of a Streams application.
         self._cleaned: set[CircuitRunner] = set()
@@ -45,7 +44,7 @@ class CircuitUpkeep:
 
     async def run(self, *, runs_all: bool) -> None:
         if runs_all:
-            await self._queries.circuits.remove_unused_files()
+            await self._circuits.remove_unused_files()
         while True:
             await asyncio.sleep(CHECK_S)
             runners = list(self.reports)
@@ -73,7 +72,7 @@ class CircuitUpkeep:
         """An embedded engine that is elected also publishes the views that only other embedded engines have needed."""
         sources = {runner.circuit.id for runner in runners if runner.publication.is_elected and runner.publication.member_count > 1}
         if sources:
-            self._queries.demand_circuits(sources)
+            self._demand_circuits(sources)
 
     async def _remove_applications(self, runners: Sequence[CircuitRunner]) -> None:
         """Once a view is published, remove its Streams application (data formats up to 8), and a replacement's staging topic."""

@@ -7,8 +7,8 @@ end and shows no obstacle, a view that has applied all records up to a later tim
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator
-from typing import TYPE_CHECKING, Final, NamedTuple, final
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from typing import Final, NamedTuple, final
 
 from odradek.base.backoff import Backoff
 from odradek.base.errors import OdradekError
@@ -18,18 +18,17 @@ from odradek.sql.engines.views.doubts import Clearance, OutputControl
 from odradek.sql.language.catalog.catalog import PersistentQuery
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.dialect import Dialect
-from odradek.sql.runtime.databases.source_catalogs import SourceCatalog
-from odradek.sql.runtime.databases.source_health import Origin
+from odradek.sql.runtime.databases.source_catalogs import SourceCatalog, SourceCatalogs
+from odradek.sql.runtime.databases.source_health import Origin, SourceHealth
 from odradek.sql.runtime.databases.view_fences import read_columns
 from odradek.sql.runtime.ddl.replacing import switched
 from odradek.sql.runtime.ddl.view_migrations import is_outdated
 from odradek.sql.runtime.ddl.view_query import view_plan_of
+from odradek.sql.runtime.running.feeders import feeders_of
+from odradek.sql.runtime.running.runner_base import Runner
 from odradek.sql.runtime.running.running_view import RunningView
 from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.state import Deployment, State
-
-if TYPE_CHECKING:
-    from odradek.sql.runtime.running.persistent import PersistentQueries
 
 _RETRIES_S: Final = Backoff(0.05, 1.0)
 _POLL_S: Final = 0.02
@@ -56,9 +55,18 @@ class _Definition(NamedTuple):
 class OutputGuard:
     """`obstacle` is why the result was wrong at the last `examine`. The coroutines raise OdradekError and TimeoutError."""
 
-    def __init__(self, services: Services, queries: PersistentQueries, deployment: Deployment, progress: RunningView) -> None:
+    def __init__(
+        self,
+        services: Services,
+        runners: Mapping[str, Runner],
+        catalogs: SourceCatalogs,
+        source_health: SourceHealth,
+        deployment: Deployment,
+        progress: RunningView,
+    ) -> None:
         self.obstacle: ViewCondition | None = None
-        self._services, self._queries, self._deployment, self._progress = services, queries, deployment, progress
+        self._services, self._deployment, self._progress = services, deployment, progress
+        self._runners, self._catalogs, self._source_health = runners, catalogs, source_health
         # The latest request of each compute task.
         self._requests: dict[int, Clearance] = {}
         self._has_requests = asyncio.Event()
@@ -127,8 +135,8 @@ class OutputGuard:
     async def examine(self, *, is_thorough: bool) -> ViewCondition | None:
         """Return why the result is wrong, if it is. Unless `is_thorough`, this relies on the last news of sources and other views."""
         if is_thorough:
-            for feeder in self._queries.upstream(self._query(self._services.state).sources):
-                runner = self._queries.runners.get(feeder.query.id)
+            for feeder in feeders_of(self._services.state, self._query(self._services.state).sources):
+                runner = self._runners.get(feeder.query.id)
                 if runner is not None and runner.output is not None and runner.output is not self:
                     await runner.output._update(reads_catalogs=True)
         await self._update(reads_catalogs=is_thorough)
@@ -148,13 +156,13 @@ class OutputGuard:
     def _followed_tables(self) -> Iterator[_Table]:
         plan = view_plan_of(self._deployment.query).view
         for source in self.inputs:
-            if source.upstream is not None and (catalog := self._queries.catalogs.named(source.upstream.database)) is not None:
+            if source.upstream is not None and (catalog := self._catalogs.named(source.upstream.database)) is not None:
                 yield _Table(catalog, source.upstream.collection, read_columns(plan, source.topic))
 
     async def _obstacle_in_topics(self) -> ViewCondition | None:
         """What connectors report about the tables that were declared by hand."""
         origins = [Origin.of(source) for source in self.inputs if not (source.is_derived or source.view)]
-        health = self._queries.source_health
+        health = self._source_health
         await health.refresh(origins)
         actions = {verdict.action for origin in origins for verdict in health.verdicts(origin) if verdict.subject is Subject.TABLE}
         if Action.FAIL in actions:
@@ -164,7 +172,7 @@ class OutputGuard:
     def _obstacle_in_feeders(self) -> ViewCondition | None:
         found = None
         for query_id in self._feeder_ids():
-            runner = self._queries.runners.get(query_id)
+            runner = self._runners.get(query_id)
             if runner is None or runner.output is None:
                 # Any other query than a view has lost those rows for good.
                 if any(example.is_failure for example in self._services.processing_log.examples(query_id)):
@@ -206,7 +214,7 @@ class OutputGuard:
         return True
 
     async def _pause(self) -> bool:
-        runner = self._queries.runners.get(self._deployment.query.id)
+        runner = self._runners.get(self._deployment.query.id)
         await asyncio.sleep(_POLL_S if runner is not None and runner.is_active else _INACTIVE_POLL_S)
         return True
 

@@ -9,7 +9,7 @@ from collections.abc import Collection, Coroutine, Iterable
 from contextlib import suppress
 from functools import partial
 from operator import attrgetter
-from typing import Any, Final, TypeVar, final
+from typing import Any, Final, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import OdradekError
@@ -23,6 +23,7 @@ from odradek.sql.runtime.databases.source_catalogs import SourceCatalogs
 from odradek.sql.runtime.databases.source_health import SourceHealth
 from odradek.sql.runtime.running.circuit_runner import CircuitRunner
 from odradek.sql.runtime.running.circuit_upkeep import CircuitUpkeep
+from odradek.sql.runtime.running.feeders import feeders_of
 from odradek.sql.runtime.running.freshness import Freshness
 from odradek.sql.runtime.running.garbage_collection import collect_garbage
 from odradek.sql.runtime.running.index_builder import build_indexes
@@ -32,6 +33,7 @@ from odradek.sql.runtime.running.peers import Peers
 from odradek.sql.runtime.running.replacement import Replacement
 from odradek.sql.runtime.running.replacement_waits import ReplacementWaits
 from odradek.sql.runtime.running.replanner import Replanner
+from odradek.sql.runtime.running.retirement import unless_retired
 from odradek.sql.runtime.running.runner import QueryRunner
 from odradek.sql.runtime.running.runner_base import Runner
 from odradek.sql.runtime.running.view_reports import ViewReports
@@ -49,8 +51,6 @@ from odradek.streams.runtime.worker import Worker
 from odradek.streams.settings import StreamsSettings
 
 log = logging.getLogger("odradek.sql")
-
-T = TypeVar("T")
 
 _INTERNAL_SUFFIXES: Final = ("-changelog", "-repartition", "-subscription-registration-topic", "-subscription-response-topic")
 # The other servers must leave a terminated query's group before its topics go. A dead member expires after `session.timeout.ms`.
@@ -81,9 +81,9 @@ class PersistentQueries:
         self._services = services
         self.catalogs = catalogs
         self.source_health = SourceHealth(services.cluster, catalogs)
-        self.replanner = Replanner(services, self)
-        self.waits = ReplacementWaits(services, self)
-        self._upkeep = CircuitUpkeep(services, self, self._internal_topics, self._directory)
+        self.replanner = Replanner(services, catalogs, self.runs, self.check_servers)
+        self.waits = ReplacementWaits(services, self.runners, self.replanner, self.demand, self.replacement_problem, self.catch_up_query)
+        self._upkeep = CircuitUpkeep(services, self.circuits, self.demand_circuits, self._internal_topics, self._directory)
         self._background: list[asyncio.Task[None]] = []
         self._started_s = asyncio.get_running_loop().time()
         self._peers = peers
@@ -173,7 +173,7 @@ class PersistentQueries:
             runner.view.inputs_complete_ms = partial(self.freshness.of_inputs, runner)
             runner.remedy = partial(self._remedy, runner)
             runner.request_rebuild = partial(self.replanner.request, name)
-            runner.output = OutputGuard(self._services, self, deployment, runner.view)
+            runner.output = OutputGuard(self._services, self.runners, self.catalogs, self.source_health, deployment, runner.view)
         if runner.view is not None and deployment.phase == "LIVE" and switch_start_s is not None:
             runner.view.note_complete(switch_start_s)
         self._spawn(deployment.application_id, self._run(runner))
@@ -183,8 +183,8 @@ class PersistentQueries:
         runner = CircuitRunner(services, self.circuits, database, deployment, partial(self._is_paused, name), is_embedded=not self._peers)
         self.runners[name] = runner
         runner.remedy = partial(self._remedy, runner)
-        runner.output = OutputGuard(services, self, deployment, runner.view)
-        self._upkeep.reports[runner] = ViewReports(services, self, runner, runner.output)
+        runner.output = OutputGuard(services, self.runners, self.catalogs, self.source_health, deployment, runner.view)
+        self._upkeep.reports[runner] = ViewReports(services, self.runners, self.source_health, runner, runner.output)
         self._spawn(deployment.application_id, self._run_in_circuit(runner))
 
     async def _run_in_circuit(self, runner: CircuitRunner) -> None:
@@ -212,7 +212,7 @@ class PersistentQueries:
         for query_id in self._replacements.keys() - query_ids:
             self._replacements.pop(query_id)[1].cancel()
         for query_id in query_ids - self._replacements.keys():
-            replacement, task_name = Replacement(self._services, self, query_id), f"replacement {query_id}"
+            replacement, task_name = Replacement(self._services, self.runners, self.catch_up, query_id), f"replacement {query_id}"
             self._spawn(task_name, replacement.run())
             self._replacements[query_id] = replacement, self._tasks[task_name]
 
@@ -274,7 +274,7 @@ class PersistentQueries:
         watching = asyncio.create_task(self._watch_view(runner), name=f"sql progress of {runner.deployment.query.id}")
         indexing = asyncio.create_task(self._watch_indexes(runner), name=f"sql indexes of {runner.deployment.query.id}")
         background = [watching, indexing]
-        reports = None if runner.output is None else ViewReports(self._services, self, runner, runner.output)
+        reports = None if runner.output is None else ViewReports(self._services, self.runners, self.source_health, runner, runner.output)
         if reports is not None:
             background.append(asyncio.create_task(reports.run(), name=f"sql status of {runner.deployment.query.id}"))
         try:
@@ -353,23 +353,7 @@ class PersistentQueries:
         self._tasks[application_id] = asyncio.create_task(after_previous(), name=f"sql {application_id}")
 
     def upstream(self, sources: Iterable[str]) -> list[Deployment]:
-        """The queries that feed these sources, directly or not, with each one after those that feed it."""
-        state = self._services.state
-        found: dict[str, Deployment] = {}
-        visited: set[str] = set()
-
-        def visit(name: str) -> None:
-            if name in visited:
-                return
-            visited.add(name)
-            for query in (*state.catalog.writers(name), *filter(None, [state.catalog.materializing(name)])):
-                for source in query.sources:
-                    visit(source)
-                found.setdefault(query.id, state.deployments[query.id])
-
-        for name in sources:
-            visit(name)
-        return list(found.values())
+        return feeders_of(self._services.state, sources)
 
     def demand(self, sources: Iterable[str]) -> None:
         """Start the queries that feed these sources."""
@@ -457,9 +441,9 @@ class PersistentQueries:
         while runner.is_active and not (runner.runs_elsewhere or runner.has_joined):
             await asyncio.sleep(_POLL_S)
         if runner.view is not None:
-            if await self.unless_retired(deployment, runner.view.catch_up(pause, is_repeated=is_urgent)):
+            if await unless_retired(self._services, deployment, runner.view.catch_up(pause, is_repeated=is_urgent)):
                 if runner.output is not None and runner.view.is_output_held:
-                    await self.unless_retired(deployment, runner.output.settle(pause))
+                    await unless_retired(self._services, deployment, runner.output.settle(pause))
                 await await_visible_commits(runner, self._peers)
             return
         sources = set(deployment.query.plan.topics)
@@ -475,17 +459,6 @@ class PersistentQueries:
                 if all(max(committed.get(one, 0), starts[one]) >= end for one, end in ends.items()):
                     break
                 await pause()
-
-    async def unless_retired(self, deployment: Deployment, work: Coroutine[Any, Any, T]) -> T | None:
-        """Return None if the query is dropped or replaced meanwhile. Requests for its deleted topics would retry until they time out."""
-        task = asyncio.create_task(work)
-        try:
-            while deployment.application_id not in self._services.state.retired:
-                if (await asyncio.wait([task], timeout=_VIEW_POLL_S))[0]:
-                    return task.result()
-            return None
-        finally:
-            task.cancel()
 
     async def cleaned_up(self, timeout_s: float) -> None:
         """Wait until the terminated queries are gone, or for `timeout_s`."""

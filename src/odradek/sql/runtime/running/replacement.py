@@ -16,9 +16,9 @@ import asyncio
 import logging
 import random
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, Protocol, final
 
 import msgspec
 
@@ -28,14 +28,12 @@ from odradek.client import ClientError, TopicPartition
 from odradek.sql.runtime.ddl.replacing import check_input
 from odradek.sql.runtime.ddl.view_query import view_plan_of
 from odradek.sql.runtime.running.circuit_runner import CircuitRunner
+from odradek.sql.runtime.running.runner_base import Runner
 from odradek.sql.runtime.running.topic_difference import TopicDifference, topic_difference
 from odradek.sql.runtime.server.command_log import is_fenced
 from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.state import STORED_PLAN_RECORD_VERSION, CommandRecord, Deployment, Phase
 from odradek.sql.runtime.server.view_descriptions import send_with_switch
-
-if TYPE_CHECKING:
-    from odradek.sql.runtime.running.persistent import PersistentQueries
 
 log = logging.getLogger("odradek.sql")
 
@@ -60,13 +58,26 @@ def _is_in_circuit(deployment: Deployment) -> bool:
     return view_plan_of(deployment.query).database is not None
 
 
+class SourcesCatchUp(Protocol):
+    async def __call__(self, sources: Iterable[str], *, awaits_topics: bool) -> None:
+        """Wait until the queries that feed these sources have committed the records that exist now."""
+
+
 @final
 class Replacement:
     """`failure` is why the last attempt to switch has failed, until a command has reported that to all servers."""
 
-    def __init__(self, services: Services, queries: PersistentQueries, query_id: str, draw: Callable[[], float] = random.random) -> None:
+    def __init__(
+        self,
+        services: Services,
+        runners: Mapping[str, Runner],
+        catch_up: SourcesCatchUp,
+        query_id: str,
+        draw: Callable[[], float] = random.random,
+    ) -> None:
         self.failure: str | None = None
-        self._services, self._cluster, self._queries, self._id, self._draw = services, services.cluster, queries, query_id, draw
+        self._services, self._cluster, self._id, self._draw = services, services.cluster, query_id, draw
+        self._runners, self._catch_up_sources = runners, catch_up
         self._topic = view_plan_of(self._deployment.query).sink.topic
         # The offsets up to which the new query's result is complete. None unless this server has let it pass the old one.
         self._passed: dict[TopicPartition, int] | None = None
@@ -124,7 +135,7 @@ class Replacement:
         while (phase := self._deployment.phase) != "SWITCHING":
             if phase == "BACKFILLING":
                 self._passed = None
-            runner = self._queries.runners.get(self._id)
+            runner = self._runners.get(self._id)
             if runner and await runner.leads_replacement():
                 return
             if phase == "BACKFILLING":
@@ -155,13 +166,13 @@ class Replacement:
                 has_passed = await self._pass_old_query()
             await self._enter("SWITCHING" if has_passed else "BACKFILLING", deployment)
         else:
-            await self._queries.catch_up(deployment.query.sources, awaits_topics=not _is_in_circuit(deployment))
+            await self._catch_up_sources(deployment.query.sources, awaits_topics=not _is_in_circuit(deployment))
             if await self._catch_up():
                 await self._check_input()
                 await self._enter("CATCHING_UP", deployment)
 
     async def _catch_up(self) -> bool:
-        if (runner := self._queries.runners.get(self._id)) is None or runner.view is None:
+        if (runner := self._runners.get(self._id)) is None or runner.view is None:
             return False
 
         async def pause() -> bool:
@@ -192,7 +203,7 @@ class Replacement:
 
     async def _await_unpublished(self, stopping: Deployment, expected: Deployment) -> None:
         """Wait until the publisher of a circuit view has confirmed that it writes no more records, unless the phase changes."""
-        runner = self._queries.runners.get(stopping.query.id)
+        runner = self._runners.get(stopping.query.id)
         if isinstance(runner, CircuitRunner):
             await runner.await_stopped_output(lambda: self._deployment is expected)
 

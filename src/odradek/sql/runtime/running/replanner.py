@@ -9,9 +9,9 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, NamedTuple, final
+from typing import Final, NamedTuple, final
 
 from odradek.base.backoff import Backoff
 from odradek.base.errors import OdradekError
@@ -19,15 +19,14 @@ from odradek.changes.readability import Condition, table_condition
 from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.catalog import PersistentQuery
 from odradek.sql.language.syntax.formatting import quoted_if_needed
+from odradek.sql.runtime.databases.source_catalogs import SourceCatalogs
 from odradek.sql.runtime.ddl.view_migrations import current_tables, has_lost_input, replan_cause
+from odradek.sql.runtime.running.feeders import feeders_of
 from odradek.sql.runtime.server.permissions import Permissions
 from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.settings import SqlSettings
 from odradek.sql.runtime.server.state import REPLAN_RECORD_VERSION, Deployment, State, replanned_statement
 from odradek.sql.runtime.server.writer import TRIAL_NUMBERS, Change, Writer, plan_change
-
-if TYPE_CHECKING:
-    from odradek.sql.runtime.running.persistent import PersistentQueries
 
 log = logging.getLogger("odradek.sql")
 
@@ -55,8 +54,12 @@ class _Failure(NamedTuple):
 class Replanner:
     """Views are given by their names."""
 
-    def __init__(self, services: Services, queries: PersistentQueries) -> None:
-        self._services, self._queries = services, queries
+    def __init__(
+        self, services: Services, catalogs: SourceCatalogs, runs: Callable[[str], bool], check_servers: Callable[[int], Awaitable[None]]
+    ) -> None:
+        """`runs` returns whether this engine maintains a view. `check_servers` rejects a version that would stop another server."""
+        self._services, self._catalogs = services, catalogs
+        self._runs, self._check_servers = runs, check_servers
         self._writer = Writer(services)
         self._state: State | None = None
         self._due: dict[str, _Due] = {}
@@ -119,7 +122,7 @@ class Replanner:
         return owner is None or self._services.access.owner(owner).has_acls
 
     def _feeders(self, view: str) -> list[str]:
-        upstream = self._queries.upstream(self.due[view].query.sources)
+        upstream = feeders_of(self._services.state, self.due[view].query.sources)
         return [deployment.query.sink for deployment in upstream if deployment.query.sink is not None]
 
     async def run(self) -> None:
@@ -135,7 +138,7 @@ class Replanner:
 
     def _is_ready(self, view: str) -> bool:
         """A plan needs its tables to be ready, and has the types of the views that it reads, so those come first."""
-        if view not in self.due or not self._may_run(view) or not self._queries.runs(view):
+        if view not in self.due or not self._may_run(view) or not self._runs(view):
             return False
         if self.failure(view) is not None and self._services.loop.time() < self._failures[view].retry_s:
             return False
@@ -144,7 +147,7 @@ class Replanner:
         for table, used in current_tables(self.due[view].query, self._services.state.catalog):
             assert table is not None, "the view would not be due"
             assert table.upstream is not None, "the view would not be due"
-            catalog = self._queries.catalogs.named(table.upstream.database)
+            catalog = self._catalogs.named(table.upstream.database)
             if catalog is None or not catalog.is_listed:
                 return False
             if table_condition(catalog.table(table.upstream.collection), used) is Condition.SETTLING:
@@ -162,7 +165,7 @@ class Replanner:
             _, outcome = await asyncio.to_thread(plan_change, services.state, change, TRIAL_NUMBERS, environment)
             if outcome.command is not None:
                 await asyncio.to_thread(outcome.command.register_schemas, change.permissions.formats, dry_run=True)
-            await self._queries.check_servers(REPLAN_RECORD_VERSION)
+            await self._check_servers(REPLAN_RECORD_VERSION)
             written = await self._writer.write(change)
         except Exception as error:  # one view's plan must not stop the others from following
             self._note_failure(view, due, error)
@@ -173,7 +176,7 @@ class Replanner:
     async def _declare_tables(self, query: PersistentQuery) -> None:
         tables = [table for table, _ in current_tables(query, self._services.state.catalog) if table is not None]
         for name in {str(table.database) for table in tables}:
-            if (catalog := self._queries.catalogs.named(name)) is not None:
+            if (catalog := self._catalogs.named(name)) is not None:
                 with suppress(OdradekError, TimeoutError):
                     await catalog.declare_tables()
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from odradek.base.errors import OdradekError
 from odradek.changes.readability import Subject
@@ -14,14 +15,12 @@ from odradek.client import ClientError
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.services.upstream.view_heartbeats import ViewHeartbeat, view_heartbeat_group, write_view_heartbeat
 from odradek.sql.runtime.databases.source_catalogs import DENIED_RETRY_S, LOOKUP_S_MAX
-from odradek.sql.runtime.databases.source_health import Origin
+from odradek.sql.runtime.databases.source_health import Origin, SourceHealth
 from odradek.sql.runtime.ddl.view_query import view_plan_of
+from odradek.sql.runtime.running.feeders import feeders_of
 from odradek.sql.runtime.running.output_guard import OutputGuard
 from odradek.sql.runtime.running.runner_base import Runner
 from odradek.sql.runtime.server.services import Services
-
-if TYPE_CHECKING:
-    from odradek.sql.runtime.running.persistent import PersistentQueries
 
 log = logging.getLogger("odradek.sql")
 
@@ -32,8 +31,11 @@ _REPEAT_MS: Final = 9_000
 
 @final
 class ViewReports:
-    def __init__(self, services: Services, queries: PersistentQueries, runner: Runner, guard: OutputGuard) -> None:
-        self._services, self._queries, self._runner, self._guard = services, queries, runner, guard
+    def __init__(
+        self, services: Services, runners: Mapping[str, Runner], source_health: SourceHealth, runner: Runner, guard: OutputGuard
+    ) -> None:
+        self._services, self._runner, self._guard = services, runner, guard
+        self._runners, self._source_health = runners, source_health
         self._topic = view_plan_of(runner.deployment.query).sink.topic
         self._written: ViewHeartbeat | None = None
         self._denied_until_s = 0.0
@@ -82,12 +84,12 @@ class ViewReports:
         return min(progress.topic_complete_ms.values(), default=None)
 
     def _input_staleness(self) -> ViewCondition | None:
-        queries = self._queries
-        feeders = [queries.runners.get(deployment.query.id) for deployment in queries.upstream(self._runner.deployment.query.sources)]
+        deployments = feeders_of(self._services.state, self._runner.deployment.query.sources)
+        feeders = [self._runners.get(deployment.query.id) for deployment in deployments]
         runners = [self._runner, *filter(None, feeders)]
         inputs = [source for runner in runners if runner.output is not None for source in runner.output.inputs]
         origins = [Origin.of(source) for source in inputs if not (source.is_derived or source.view)]
-        verdicts = [verdict for origin in origins for verdict in queries.source_health.verdicts(origin)]
+        verdicts = [verdict for origin in origins for verdict in self._source_health.verdicts(origin)]
         if any(map(_staleness, runners)) or any(verdict.subject is Subject.SOURCE for verdict in verdicts):
             return ViewCondition.STALE_INPUT
         return None

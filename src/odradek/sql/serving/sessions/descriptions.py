@@ -26,6 +26,7 @@ from odradek.sql.runtime.running.circuit_runner import CircuitRunner
 from odradek.sql.runtime.running.freshness import view_staleness_s
 from odradek.sql.runtime.running.peers import Peers
 from odradek.sql.runtime.running.persistent import PersistentQueries
+from odradek.sql.runtime.running.retirement import unless_retired
 from odradek.sql.runtime.running.runner import Running
 from odradek.sql.runtime.running.runner_base import Runner
 from odradek.sql.runtime.running.view_progress import ViewProgress
@@ -371,7 +372,7 @@ class Descriptions:
         topics = [one for one in plan.topics if query.id in self._state.deployments or self._permissions.sees_topic(one)]
         # An embedded engine knows the lag of a circuit view only while it computes that.
         is_measured = runner is not None or database is None
-        if (measured := await self._queries.unless_retired(deployment, progress.measure()) if is_measured else (None, 100)) is None:
+        if (measured := await unless_retired(self._services, deployment, progress.measure()) if is_measured else (None, 100)) is None:
             return None
         lag, percent = measured
         is_switching = self._services.state.phase_of(query.sink) == "SWITCHING"
