@@ -28,7 +28,7 @@ SESSION_KEY: Final = "session-key"
 FORK_KEY: Final = "odradek-fork"
 # In the target state of a connector that a fork has copied, and has never resumed.
 COPIED_FIELD: Final = "odradek.copied"
-# Beside the properties of a connector that has today's defaults; see `former_defaults`. Other workers ignore it.
+# Beside the properties of a connector that has today's defaults; see `upgrades`. Other workers ignore it.
 DEFAULTS_FIELD: Final = "odradek.defaults"
 DEFAULTS_REVISION: Final = 1
 

@@ -1,7 +1,7 @@
-"""The defaults that built-in connectors had before release 0.6. A connector that an earlier release or a Java worker created keeps them.
+"""The defaults of a built-in connector whose record in the config topic lacks `configs.DEFAULTS_FIELD`.
 
-Its record in the config topic lacks `configs.DEFAULTS_FIELD`, also after an update. The defaults are added when its task starts, and are
-never stored.
+That field is absent in data format 8 and in the records of Java workers, and an update does not add it. The defaults are added when the
+connector's task starts, and are never stored.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from odradek.connect.plugin.settings import definitions_of
 
 DECODE_DEBEZIUM_TYPES: Final = "decode.debezium.types"
 
-# These calls had no deadline, so a working connector may need far longer than today's default.
+# Such a connector's calls need no deadline, so a working connector may need far longer than today's default.
 _DAY_MS: Final = str(24 * 3_600_000)
 _FORMER_DEFAULTS: Final = {DECODE_DEBEZIUM_TYPES: "false", "database.timeout.ms": _DAY_MS, "database.query.timeout.ms": _DAY_MS}
 

@@ -20,6 +20,7 @@ from typing import Any, Final, NamedTuple, final
 
 from odradek.base.errors import OdradekError
 from odradek.connect.plugin.connector import Connector, SinkConnector, SourceConnector
+from odradek.connect.plugin.upgrades import FORMER_CLASS_NAMES
 
 log = logging.getLogger("odradek.connect")
 
@@ -85,11 +86,6 @@ BUILT_IN: Final[Mapping[str, BuiltIn]] = {
         ("file-source", "connectors.files:FileSource", "org.apache.kafka.connect.file.FileStreamSourceConnector"),
     )
 }
-# Stored configurations can name these connectors by the import paths that they had in release 0.6.
-_FORMER_CLASS_NAMES: Final = {
-    "mysql-changes": ("odradek.connect.connectors.mysql_changes.source.MySqlChanges",),
-    "postgres-changes": ("odradek.connect.connectors.postgres_changes.source.PostgresChanges",),
-}
 _SUFFIX: Final = "Connector"
 # Without their packages, these names mean `http-sink` and `jdbc-sink`.
 _NEED_PACKAGE: Final = frozenset({"io.confluent.connect.http.HttpSinkConnector", "io.debezium.connector.jdbc.JdbcSinkConnector"})
@@ -109,7 +105,7 @@ def canonical_name(connector: type[Connector[Any]]) -> str:
 
 def _names(short: str, place: str, aliases: Iterable[str]) -> set[str]:
     """All names that match a connector."""
-    whole = {place.replace(":", "."), *aliases, *_FORMER_CLASS_NAMES.get(short, ())}
+    whole = {place.replace(":", "."), *aliases, *FORMER_CLASS_NAMES.get(short, ())}
     simple = {one.rpartition(".")[2] for one in whole - _NEED_PACKAGE}
     return whole | simple | {one.removesuffix(_SUFFIX) for one in simple} | {short}
 

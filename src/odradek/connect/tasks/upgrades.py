@@ -1,4 +1,4 @@
-"""Reports in a sink task's status that it writes Debezium's encodings only because it was created before sinks decoded them."""
+"""Reports in a sink task's status that it writes Debezium's encodings only because its record has the defaults of data format 8."""
 
 from __future__ import annotations
 

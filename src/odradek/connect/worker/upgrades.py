@@ -1,8 +1,8 @@
 """Copies the offsets of sinks that have no running task to the offset store.
 
-A task copies its group's offsets when it receives its partitions (`tasks/position_backup.py`). A file sink that an earlier release has
-stopped at offset 500 has no task, and one whose target is down fails before it joins its group. Their offsets would expire after a week,
-and they would write 500 records again. The leader therefore checks each sink without copies once.
+These copies are absent in data format 9. A task makes them when it receives its partitions (`tasks/position_backup.py`). But a file sink
+that is stopped at offset 500 has no task, and one whose target is down fails before it joins its group. Their offsets would expire after
+a week, and they would write 500 records again. The leader therefore checks each sink without copies once.
 """
 
 from __future__ import annotations

@@ -81,7 +81,7 @@ class TableState(NamedTuple):
     has_new_hidden_column: bool = False
     # Whether a repair may have moved rows to other partitions, and no user has requested a repair without moves since.
     has_moved_rows: bool = False
-    # Whether the topic's records have the types in the catalog, at least after the pending repair. See `kept_types`.
+    # Whether the topic's records have the types in the catalog, at least after the pending repair. See `upgrades`.
     has_catalog_types: bool = False
 
     @classmethod

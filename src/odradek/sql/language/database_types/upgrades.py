@@ -1,4 +1,4 @@
-"""Recognizes the expressions for which release 0.4 could give another result than the source. A view of that release keeps its plan."""
+"""Recognizes the expressions for which a view's plan of data format 7 can give another result than the source. The view keeps that plan."""
 
 from __future__ import annotations
 
