@@ -1,10 +1,16 @@
 """A peer whose messages lack a key of release 0.7.0 is rejected with advice, and the standby resumes after its upgrade."""
 
+import asyncio
+from types import SimpleNamespace
+
 import pytest
 
+from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.broker.handlers import standby as handler
+from odradek.cli.cluster.secret.standbys import other_clusters
 from odradek.client.admin.core.topic_calls import NewTopic
+from odradek.client.errors import BrokerError
 from odradek.controller.standby_commands import StandbyCommands
 from odradek.metadata.image import MetadataImage
 from odradek.protocol import standby
@@ -61,11 +67,11 @@ def test_rejoin_rejects_an_outdated_primary_or_controller(monkeypatch):
         await promote(pair.west)
         with monkeypatch.context() as patch:
             omit(patch, standby.FORK, from_response="has_taken_over")
-            with pytest.raises(Exception, match=f"one of its brokers {ADVICE}"):
+            with pytest.raises(RequestRefused, match=f"one of its brokers {ADVICE}"):
                 await pair.east.follow(pair.west)
         with monkeypatch.context() as patch:
             patch.setattr(StandbyCommands, "_follow", lambda _, command: command["administrators"])
-            with pytest.raises(Exception, match=f"The active controller {ADVICE}"):
+            with pytest.raises(RequestRefused, match=f"The active controller {ADVICE}"):
                 await pair.east.follow(pair.west)
 
     pair.run(scenario)
@@ -77,3 +83,13 @@ def test_outdated_standby_gets_no_lease(operation):
 
     with pytest.raises(RequestRefused, match=ADVICE):
         commands.decide({"op": operation, "cluster_id": "west", "primary_id": "east", "lease": "1", "ends": {}})
+
+
+def test_secret_rotation_rejects_brokers_that_cannot_report_their_standbys():
+    async def ask(*_):
+        return SimpleNamespace(done={}, refused={1: BrokerError(ErrorCode.INVALID_CONFIG)})
+
+    admin = SimpleNamespace(requester=SimpleNamespace(ask=ask))
+
+    with pytest.raises(BrokerError, match=ADVICE):
+        asyncio.run(other_clusters(admin, [1], []))

@@ -39,9 +39,9 @@ async def other_clusters(admin: AdminClient, broker_ids: Collection[int], secret
     outcomes = await admin.requester.ask(query, sorted(broker_ids), Deadline.after(BROKER_TIMEOUT_S))
     if not outcomes.done:
         for error in outcomes.refused.values():
-            # An earlier release rejects the query.
-            if not isinstance(error, BrokerError) or error.code != ErrorCode.INVALID_CONFIG:
-                raise error
+            if isinstance(error, BrokerError) and error.code == ErrorCode.INVALID_CONFIG:
+                raise BrokerError(ErrorCode.UNSUPPORTED_VERSION, standby.outdated_peer("a broker")) from error
+            raise error
         return OtherClusters({}, [], [], "", has_outdated_link=False)
     result = outcomes.done[min(outcomes.done)]
     others = OtherClusters({}, [], [], result["primary_servers"], result["has_outdated_link"])

@@ -6,7 +6,7 @@ That server requests the rows from the others through `/internal/view-rows`, and
     transfer 7f, page 0    "page"       some records
     transfer 7f, page 1    "end"        the records replace those before offset 500,000
 
-After any failure the reader fetches the topic's history instead. So does a reader whose peers run an earlier release.
+After any failure the reader fetches the topic's history instead.
 """
 
 from __future__ import annotations
