@@ -28,7 +28,6 @@ ALLOWED = {
     "rest/produce/sending.py": "Confluent's broker, whose protocol has only a code and a message",
     "sql/client/missing_routes.py": "ksqlDB, whose error code for a missing route has other causes too",
     "sql/engines/adhoc/execution.py": "DuckDB",
-    "sql/engines/upgrades.py": "the state of data format 8 and earlier",
     "sql/sqlstates.py": "Python",
     "sql/testing/scripts.py": "those that a user's test expects",
     "streams/backends/rocksdb.py": "RocksDB",

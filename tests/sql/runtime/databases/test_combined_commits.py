@@ -3,6 +3,7 @@
 # ruff: noqa: F811
 import pytest
 
+from odradek.changes.catalog import CatalogSource
 from tests.sql.runtime.databases.scripted_connect import table
 from tests.sql.runtime.databases.test_source_statements import COLUMNS, platform, shop  # noqa: F401
 
@@ -66,5 +67,5 @@ def test_change_topics_of_one_database_advance_independently(shop):
 
 def test_topics_of_one_connector_advance_independently(shop):
     orders, items = (table(shop.name, name, COLUMNS) for name in ("orders", "items"))
-    shop.publish(orders, items)
+    shop.publish(orders, items, CatalogSource("scripted", "postgresql", f"{shop.name}.transaction"))
     assert warns(shop, f'"{orders.topic}"', f'"{items.topic}"')
