@@ -175,7 +175,10 @@ def test_source_belongs_to_its_team(tmp_path, monkeypatch):
         wait_until(lambda: "4711" in run_line('odradek sql --context ads -e "SELECT * FROM db.orders"').out)
         check_catalog(postgres_port)
         view = "CREATE MATERIALIZED VIEW ids WITH (KAFKA_TOPIC = 'ads-ids'{}) AS SELECT id FROM db.orders"
-        assert "(CONSISTENCY = 'EVENTUAL') before AS. The view still shows whole transactions." in rejection("ads", view.format(""))
+        # The team may not read the source's transaction topic.
+        sql("ads", view.format(""))
+        assert "4711" in sql("ads", "SELECT * FROM ids")
+        sql("ads", "DROP MATERIALIZED VIEW ids")
         assert "always shows whole transactions" in sql("ads", view.format(", CONSISTENCY = 'EVENTUAL'"))
         assert "4711" in sql("ads", "SELECT * FROM ids")
         check_sinks(url.removesuffix("postgres") + "copies")
