@@ -13,6 +13,8 @@ MAKEFLAGS += --jobs=2
 endif
 
 BIN := $(VENV)/bin
+# rocksdict has no build for Python 3.15, so the project is developed on the release before it.
+PYTHON_VERSION := $(shell cat .python-version)
 # The tests start thousands of processes, which need the bytecode cache.
 unexport PYTHONDONTWRITEBYTECODE
 HOT_LIST := src/odradek/compiled_modules.txt
@@ -192,7 +194,7 @@ release: $(VENV)/.development
 # This does not depend on the install, which fails while the lock file conflicts with pyproject.toml.
 lock: | $(BIN)/python
 	@$(PIP_INSTALL) uv
-	$(BIN)/uv pip compile --quiet pyproject.toml --all-extras --universal --python-version 3.11 --no-annotate \
+	$(BIN)/uv pip compile --quiet pyproject.toml --all-extras --universal --python-version $(PYTHON_VERSION) --no-annotate \
 	  --custom-compile-command 'make lock' --output-file constraints.txt $(if $(UPGRADE),--upgrade)
 
 dependency-range: $(VENV)/.development
@@ -212,7 +214,7 @@ clean:
 
 # Uses the first suitable Python. PYTHON=... takes precedence.
 $(BIN)/python:
-	@bash tools/environment create '$(VENV)' $(PYTHON) python3 python3.14 python3.13 python3.12 python3.11 python3.15
+	@bash tools/environment create '$(VENV)' $(PYTHON) python$(PYTHON_VERSION) python3 python3.15
 
 # An editable install. Compiling is a separate step, so that it shows progress and is not repeated when libraries are added.
 # Builds are isolated, because a library without a wheel has its own build requirements. They get the setuptools of the lock file.

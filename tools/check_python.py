@@ -5,7 +5,7 @@ import shutil
 import sys
 import sysconfig
 
-OLDEST = (3, 11)
+OLDEST = (3, 14)
 NEWEST = (3, 15)
 # lz4 has no wheel for later versions, so the install compiles it.
 NEWEST_WITH_WHEELS = (3, 14)
@@ -15,7 +15,7 @@ def problem(version, *, is_free_threaded, can_compile):
     """Return what is wrong with a Python, or None."""
     name = "Python {}.{}".format(*version)
     if not OLDEST <= version <= NEWEST:
-        return "{} is not supported; Odradek needs {}.{} to {}.{}".format(name, *OLDEST, *NEWEST)
+        return "{} is not supported; Odradek needs {}.{} or {}.{}".format(name, *OLDEST, *NEWEST)
     if is_free_threaded:
         return f"the free-threaded build of {name} is not supported"
     if version > NEWEST_WITH_WHEELS and not can_compile:
