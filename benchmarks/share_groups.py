@@ -89,7 +89,7 @@ def _consume(session: Session, broker: Broker, topic: str, records_count: int, c
     try:
         # The last line ends with records per second, the number of records, and the time in milliseconds.
         *_, per_second, consumed, _ = map(float, done.stdout.splitlines()[-1].split(",")[2:])
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         raise NotMeasurable(f"the tool printed no result: {done.stdout[-300:]} {done.stderr[-300:]}") from None
     if consumed < records_count:
         raise NotMeasurable(f"the tool consumed only {consumed:.0f} of {records_count} records")

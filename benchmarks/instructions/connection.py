@@ -71,7 +71,7 @@ class Connection:
         while frame:
             try:
                 frame = frame[self._socket.send(frame) :]
-            except (BlockingIOError, ssl.SSLWantWriteError):
+            except BlockingIOError, ssl.SSLWantWriteError:
                 await Wait(descriptor=self._socket.fileno(), events=select.POLLOUT, is_in_transit=True)
 
     async def _receive(self, size: int, *, is_in_transit: bool) -> bytes:
@@ -79,7 +79,7 @@ class Connection:
         while len(received) < size:
             try:
                 piece = self._socket.recv(size - len(received))
-            except (BlockingIOError, ssl.SSLWantReadError):
+            except BlockingIOError, ssl.SSLWantReadError:
                 await Wait(descriptor=self._socket.fileno(), is_in_transit=is_in_transit)
                 continue
             if not piece:

@@ -50,7 +50,7 @@ class Wait:
     events: int = select.POLLIN
     is_in_transit: bool = False
 
-    def __await__(self) -> Generator[Wait, None, None]:
+    def __await__(self) -> Generator[Wait]:
         yield self
 
     def is_over(self, now_ns: int) -> bool:
@@ -109,7 +109,7 @@ class SteppedNode:
                 if thread not in self._thread_files:
                     self._thread_files[thread] = os.open(f"{threads}/{thread}/stat", os.O_RDONLY)
                 state = os.pread(self._thread_files[thread], 100, 0).rpartition(b") ")[2][:1]
-            except (FileNotFoundError, ProcessLookupError):
+            except FileNotFoundError, ProcessLookupError:
                 return False
             if state not in (b"S", b"Z"):
                 return False

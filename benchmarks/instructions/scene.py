@@ -113,7 +113,7 @@ class Scene:
         for _ in range(ATTEMPTS_MAX):
             try:
                 return await attempt()
-            except (Rejected, ConnectionRefusedError):
+            except Rejected, ConnectionRefusedError:
                 await self.lockstep.sleep(RETRY_PAUSE_S)
         return await attempt()
 

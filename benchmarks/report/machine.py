@@ -39,7 +39,7 @@ def first_line(command: Sequence[str]) -> str:
     """The first line that a command prints, or that it is unknown."""
     try:
         done = subprocess.run(command, capture_output=True, text=True, check=True)
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return UNKNOWN
     lines = (done.stdout or done.stderr).splitlines()
     return lines[0].strip() if lines else UNKNOWN

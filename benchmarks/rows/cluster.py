@@ -166,7 +166,7 @@ def _is_whole(broker: Broker, topic: str, partition_count: int) -> bool:
         return False
     try:
         partitions = client.request(request, MetadataResponse, 12).topics[0].partitions
-    except (OSError, EOFError):
+    except OSError, EOFError:
         return False
     finally:
         client.close()

@@ -77,7 +77,7 @@ class ScriptedBroker:
                     response = self._respond(frame)
                     if response is not None:
                         writer.write(len(response).to_bytes(4, "big") + response)
-        except (asyncio.IncompleteReadError, ConnectionError, HangUp):
+        except asyncio.IncompleteReadError, ConnectionError, HangUp:
             writer.close()
 
     def _respond(self, frame: bytes) -> bytes | None:

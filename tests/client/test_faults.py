@@ -132,7 +132,7 @@ def test_members_that_copy_in_transactions_copy_each_record_once(kafka: Kafka, p
                                 for record in records:
                                     producer.send(target, record.value, partition=record.partition)
                                 await producer.send_offsets_to_transaction(consumer.positions(), consumer.membership)
-            except (ClientError, Fenced):
+            except ClientError, Fenced:
                 continue
 
     async def scenario() -> None:

@@ -68,7 +68,7 @@ def test_formats(kind, value, data, is_immutable):
 
 
 def test_return_annotations_carry_types_through_repartition_topics_and_stores():
-    def points(text: str) -> "list[tuple[int, Point]]":
+    def points(text: str) -> list[tuple[int, Point]]:
         return [(len(text), Point(len(text)))]
 
     app = Streams("app")

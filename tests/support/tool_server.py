@@ -73,7 +73,7 @@ class ToolServer:
         self.has_admin_clients = response["has_admin_clients"]
         return ToolOutcome(exit_code=response["exit"], output=base64.b64decode(response["output"]), errors=response["errors"])
 
-    def consume(self, topic: str, settings: Mapping[str, str]) -> "RunningConsumer":
+    def consume(self, topic: str, settings: Mapping[str, str]) -> RunningConsumer:
         """Begin a VerifiableConsumer, which commits whatever it has been given."""
         question_id, responses = self._ask({"op": "consume", "topic": topic, "settings": dict(settings)})
         return RunningConsumer(self, question_id, responses)
@@ -92,7 +92,7 @@ class ToolServer:
         self._reader.join()
         self._errors.close()
 
-    def _ask(self, question: Mapping[str, object]) -> tuple[int, "queue.Queue[Response]"]:
+    def _ask(self, question: Mapping[str, object]) -> tuple[int, queue.Queue[Response]]:
         responses: queue.Queue[Response] = queue.Queue(_UNREAD_LINES_MAX)
         question_id = next(self._question_ids)
         self._responses_by_question[question_id] = responses
@@ -152,7 +152,7 @@ def close_shared_if_leaking() -> None:
 class RunningConsumer:
     """One VerifiableConsumer at work, as the lines that it prints."""
 
-    def __init__(self, server: ToolServer, consumer_id: int, responses: "queue.Queue[Response]") -> None:
+    def __init__(self, server: ToolServer, consumer_id: int, responses: queue.Queue[Response]) -> None:
         self._server = server
         self._consumer_id = consumer_id
         self._responses_by_question = responses

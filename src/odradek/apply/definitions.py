@@ -204,7 +204,7 @@ def _secret(node: Node, folder: Path) -> Secret:
 def _secret_path(node: Node, folder: Path) -> Path:
     try:
         return folder / Path(node.name()).expanduser()
-    except (RuntimeError, ValueError):
+    except RuntimeError, ValueError:
         raise node.error(f"the home directory in {node.text()!r} is not known", "write ./~NAME for a name that starts with ~") from None
 
 

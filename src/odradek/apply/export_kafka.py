@@ -143,13 +143,13 @@ def note_cluster_settings(folder: ExportedFolder, cluster: Cluster) -> None:
     for kind, what in ((ResourceType.GROUP, "the settings of groups"), (ResourceType.CLIENT_METRICS, "client metrics subscriptions")):
         try:
             resources = cluster.run(cluster.admin.settings.list(kind))
-        except (Refused, UnsupportedByBroker):
+        except Refused, UnsupportedByBroker:
             folder.notes.append(f"{what} are omitted, and this cluster does not list them")
         else:
             folder.omit(what, _NOT_DEFINABLE, [resource.name for resource in resources])
     try:
         tokens = cluster.run(cluster.admin.tokens.list())
-    except (Refused, UnsupportedByBroker):
+    except Refused, UnsupportedByBroker:
         # The cluster or this connection has no delegation tokens.
         return
     folder.omit("the delegation tokens of users", _NOT_DEFINABLE, {token.owner for token in tokens})

@@ -35,7 +35,7 @@ def locked_subfolders(folder: Path) -> set[str]:
             continue
         try:
             subfolder = json.loads(line)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             subfolder = None
         if not isinstance(subfolder, str):
             raise invalid(f"{path}:{number}", "expected the path of a subfolder in double quotes")
@@ -80,7 +80,7 @@ def _tracked_subfolders(folder: Path, is_definition: Callable[[PurePosixPath], b
     command = ["git", "-c", "core.fsmonitor=false", "ls-files", "--stage", "-z"]
     try:
         listing = subprocess.run(command, cwd=folder, stdin=subprocess.DEVNULL, capture_output=True, timeout=_GIT_TIMEOUT_S, check=True)
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return set()
     subfolders = set()
     for entry in os.fsdecode(listing.stdout).split("\0")[:-1]:

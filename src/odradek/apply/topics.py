@@ -128,7 +128,7 @@ def _invalid_setting(topic: Topic) -> str | None:
     for name, value in topic.config.items():
         try:
             TOPIC_SETTINGS[name].parse(value)
-        except (KeyError, SettingError):
+        except KeyError, SettingError:
             return name
     return None
 
@@ -205,7 +205,7 @@ def _parsed(name: str, text: str) -> object:
     """Brokers return a value in its canonical form, such as `0.5` for `.50`."""
     try:
         return TOPIC_SETTINGS[name].parse(text)
-    except (KeyError, SettingError):
+    except KeyError, SettingError:
         return text.strip()
 
 

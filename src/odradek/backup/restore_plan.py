@@ -88,7 +88,7 @@ class RestorePlan(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
             packed, checksum = content[:-_CHECKSUM_BYTES], content[-_CHECKSUM_BYTES:]
             if crc32c(packed) == int.from_bytes(checksum):
                 return msgspec.msgpack.decode(packed, type=cls)
-        except (ValueError, msgspec.DecodeError):
+        except ValueError, msgspec.DecodeError:
             pass
         raise BackupError("the token is incomplete or mistyped; copy it from the output of the first machine's restore")
 

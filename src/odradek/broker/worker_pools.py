@@ -29,7 +29,7 @@ def usable_cores(limit_path: str = CPU_LIMIT_PATH) -> int:
     try:
         with open(limit_path, "rb") as file:
             quota, period = map(int, file.read().split())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return count
     return min(count, math.ceil(quota / period))
 

@@ -95,5 +95,5 @@ def _parsed_type(schema: str) -> Type:
     """An invalid schema counts as none."""
     try:
         return connect_type(json.loads(schema))
-    except (ValueError, TypeError, KeyError, AttributeError):
+    except ValueError, TypeError, KeyError, AttributeError:
         return ANY

@@ -17,14 +17,14 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 def pack(value: object) -> bytes:
     try:
         return _encode(value)
-    except (UnicodeEncodeError, OverflowError):
+    except UnicodeEncodeError, OverflowError:
         return _encode(_extended(value))
 
 
 def pack_all(values: Sequence[object]) -> list[bytes]:
     try:
         return list(map(_encode, values))
-    except (UnicodeEncodeError, OverflowError):
+    except UnicodeEncodeError, OverflowError:
         return list(map(pack, values))
 
 

@@ -66,7 +66,7 @@ class HelpLayout(argparse.RawDescriptionHelpFormatter):
             return "".join(self._format_action(command) for command in self._iter_indented_subactions(action))
         return super()._format_action(action)
 
-    def _iter_indented_subactions(self, action: argparse.Action) -> Generator[argparse.Action, None, None]:
+    def _iter_indented_subactions(self, action: argparse.Action) -> Generator[argparse.Action]:
         # argparse indents subcommands, but ignores that indentation when it measures the column.
         yield from getattr(action, "_get_subactions", list)()
 

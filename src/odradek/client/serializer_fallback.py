@@ -38,7 +38,7 @@ class FallbackCaller:
             return None
         try:
             result = self._function(data) if context is None else self._function(data, context)
-        except (WouldWait, DependencyUnavailable):
+        except WouldWait, DependencyUnavailable:
             raise
         except Exception as error:
             if self._takes_topic is False:

@@ -16,5 +16,5 @@ def signature_of(function: Callable[..., Any], *, follow_wrapped: bool = True) -
         function = call
     try:
         return inspect.signature(function, follow_wrapped=follow_wrapped)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return None

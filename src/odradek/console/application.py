@@ -239,7 +239,7 @@ async def _read_form(request: Request, bytes_max: int) -> Fields:
             raise Failure(f"The form is larger than {bytes_max >> 10:,} KiB", "Use the command line for this.", status=413)
     try:
         pairs = [(name.encode().decode(), value.encode().decode()) for name, value in json.loads(body)]
-    except (ValueError, TypeError, AttributeError, RecursionError):
+    except ValueError, TypeError, AttributeError, RecursionError:
         raise Failure("The form is not valid") from None
     if len(pairs) > FIELDS_MAX:
         raise Failure(f"The form has more than {FIELDS_MAX:,} fields", status=413)

@@ -68,5 +68,5 @@ def redacted_header(header: Header) -> Header:
 def _json_object(value: bytes | None) -> dict[str, Any]:
     try:
         return json.loads(value) if value is not None and value.startswith(b"{") else {}
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}

@@ -102,7 +102,7 @@ class Readings:
         wait_s = max(self._started_s + OPTIONAL_TIME_RATIO * self.timeout_s - self._loop.time(), self.remaining_s / 10)
         try:
             return await asyncio.wait_for(reading, wait_s)
-        except (ClientError, TimeoutError):
+        except ClientError, TimeoutError:
             return None
 
 

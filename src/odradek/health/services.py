@@ -152,7 +152,7 @@ async def _reasons(readings: Readings, kind: ServiceKind, server: Server, respon
     text = response.body.decode(errors="replace")
     try:
         reasons = [str(reason) for reason in json.loads(text).get("problems", ())]
-    except (ValueError, AttributeError, TypeError):
+    except ValueError, AttributeError, TypeError:
         # A mirror returns lines of text.
         reasons = text.splitlines()
     return abbreviated(list(map(shown_text, reasons)), REASONS_MAX) or "its log has the reason"
@@ -208,7 +208,7 @@ async def query(
         return json.loads(response.body)
     try:
         message = str(json.loads(response.body)["message"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         message = response.body.decode(errors="replace")
     if is_optional and response.status == HTTPStatus.BAD_REQUEST and _SYNTAX_ERROR.search(message):
         line.set(Level.ABSENT, "not supported by this server")

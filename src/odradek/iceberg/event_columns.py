@@ -51,7 +51,7 @@ def stored_row(row: Type, is_typed: bool, text_columns: frozenset[str] = frozens
             if (value := values.get(name)) is not None:
                 try:
                     values[name] = convert(value)
-                except (ValueError, TypeError):
+                except ValueError, TypeError:
                     continue  # JSON that contradicts its schema is stored as it is
         return values
 
@@ -66,7 +66,7 @@ def text_columns_of(value: pa.DataType) -> frozenset[str]:
 def _microseconds(text: str) -> int:
     try:
         return (datetime.fromisoformat(text) - _EPOCH) // timedelta(microseconds=1)
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         # PostgreSQL also has `infinity`, and years outside 1 to 9999.
         return _OUT_OF_RANGE_US
 

@@ -93,7 +93,7 @@ class KeyedRecords:
     def _loads(self, data: bytes) -> Any:
         try:
             return msgspec.json.decode(data)
-        except (msgspec.DecodeError, UnicodeError):
+        except msgspec.DecodeError, UnicodeError:
             # Only the slower library keeps NaN, infinities and half a surrogate pair.
             value = json.loads(data)
             self._dumps = lambda row: json.dumps(row).encode()
@@ -167,7 +167,7 @@ def _json_part(parts: JsonParts, data: bytes | None) -> Part:
         return NO_PART
     try:
         return parts.decode(data) if data.lstrip().startswith(b"{") else (ANY, data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return ANY, data
 
 

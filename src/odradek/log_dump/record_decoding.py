@@ -69,7 +69,7 @@ def record_fields(record: Record, kind: LogKind, *, is_control: bool) -> Fields:
 def _content(record: Record, decode: Callable[[Record], Fields]) -> Fields:
     try:
         return decode(record)
-    except (CorruptRecords, ProtocolViolation, KeyError, IndexError):
+    except CorruptRecords, ProtocolViolation, KeyError, IndexError:
         return {"key": shown(record.key), "value": shown(record.value)}
 
 

@@ -41,7 +41,7 @@ def decode_password(value: str, secrets: Sequence[str]) -> str:
             # Java counts UTF-16 code units.
             if len(password.encode("utf-16-be")) == 2 * int(parameters["passwordLength"]):
                 return password
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             continue
         except ImportError as error:
             raise UndecodablePassword(f"the cryptography library is not installed: {install_command('security')}") from error

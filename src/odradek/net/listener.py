@@ -265,7 +265,7 @@ class Listener:
                 return
             try:
                 accepted, address = self._socket.accept()
-            except (BlockingIOError, InterruptedError, ConnectionAbortedError):
+            except BlockingIOError, InterruptedError, ConnectionAbortedError:
                 return
             except OSError as error:
                 self._report_failed_accept(error)

@@ -111,7 +111,7 @@ class PeerClient:
                     del self._in_flight[timeout]
                     if self._is_closed:
                         self._late.cancel_all()
-        except (OSError, ProtocolViolation):
+        except OSError, ProtocolViolation:
             # If the node is down, its other pooled connections would fail the next requests too.
             self._close_idle(address)
             raise

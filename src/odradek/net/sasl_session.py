@@ -8,7 +8,7 @@ from typing import Protocol, runtime_checkable
 from odradek.net.network import Network, Socket
 
 # Yields request frames with their size, and is sent each response without its size. Raises ProtocolViolation if authentication fails.
-SaslFrames = Generator[bytes, bytes, None]
+SaslFrames = Generator[bytes, bytes]
 
 
 class SaslSession(Protocol):

@@ -53,7 +53,7 @@ class _Servers:
                 unready.append(url)
             except ConnectionRefusedError:
                 continue
-            except (OSError, HTTPException, ValueError):
+            except OSError, HTTPException, ValueError:
                 # The server may be only slow, or have a certificate that the user should learn about.
                 others.append(url)
         return (*unready, *others, self._chosen)[0]

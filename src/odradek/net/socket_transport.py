@@ -168,7 +168,7 @@ class SocketTransport:
             return
         try:
             size = self._socket.recv_into(view)
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError, InterruptedError:
             return
         except OSError as error:
             self._end(
@@ -338,7 +338,7 @@ class SocketTransport:
             size -= self._begun_size
         try:
             sent = self._socket.send(data, more)
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError, InterruptedError:
             return False
         # A peer that reads a large response slowly is not idle.
         self.last_active_turn = self._turn.turns_count
@@ -400,7 +400,7 @@ class SocketTransport:
                         data = part.file.pread(min(part.size, COPY_SIZE_MAX), part.position)
                     asked = len(data)
                     sent = self._socket.send(data, more if asked == part.size else 0)
-            except (BlockingIOError, InterruptedError):
+            except BlockingIOError, InterruptedError:
                 return False
             except OSError as error:
                 if is_by_kernel and error.errno in SENDFILE_REFUSALS:
@@ -484,7 +484,7 @@ class SocketTransport:
     def _throw_away(self) -> None:
         try:
             size = self._socket.recv_into(self._receive_buffer)
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError, InterruptedError:
             return
         except OSError:
             size = 0

@@ -246,7 +246,7 @@ class TlsStream:
             except ssl.SSLWantReadError:
                 self._has_more = False
                 break
-            except (ssl.SSLZeroReturnError, ssl.SSLEOFError):
+            except ssl.SSLZeroReturnError, ssl.SSLEOFError:
                 size = 0
             if size == 0:
                 self._has_ended = True
@@ -292,7 +292,7 @@ class TlsStream:
         ciphertext = self._ciphertext + new if self._ciphertext else new
         try:
             sent = self._socket.send(ciphertext) if ciphertext else 0
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError, InterruptedError:
             sent = 0
         self._ciphertext = ciphertext[sent:]
         self._watch_writer()
@@ -318,7 +318,7 @@ class TlsStream:
         try:
             if self.is_secured:
                 self._tls.unwrap()
-        except (ssl.SSLError, ValueError):
+        except ssl.SSLError, ValueError:
             pass
         self._flush_in_vain()
 

@@ -308,7 +308,7 @@ def _split(data: Json) -> list[str]:
 def _joined(parts: Iterable[str]) -> Json:
     try:
         data = json.loads("".join(parts))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         data = None
     if not isinstance(data, dict):
         raise RequestRefused(ErrorCode.INVALID_CONFIG, f"The resource {STANDBY_RESOURCE} takes a JSON object.")

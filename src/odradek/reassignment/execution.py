@@ -85,7 +85,7 @@ async def execute(
         try:
             await _run_rounds(admin, operation, plan, limits, throttle, report, note, outcome)
             outcome.notes += await throttle.remove()
-        except (ClientError, asyncio.CancelledError):
+        except ClientError, asyncio.CancelledError:
             if throttle.is_set:
                 note("the throttle stays; repeating the command or `odradek cluster moves cancel` removes it")
             raise

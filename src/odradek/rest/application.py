@@ -85,7 +85,7 @@ class RestApplication:
             return Need.NOTHING
         try:
             return _route(scope["raw_path"])[0][scope["method"]].need
-        except (RestError, KeyError):
+        except RestError, KeyError:
             # This includes the metrics, which name no topic or user.
             return Need.READ
 

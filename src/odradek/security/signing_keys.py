@@ -119,7 +119,7 @@ def _base64url(text: object, name: str) -> str:
 def _has_signed(key: Key, signed: jws.CompactSignature, registry: jws.JWSRegistry) -> bool:
     try:
         return jws.validate_compact(signed, key, registry=registry)
-    except (JoseError, ValueError, TypeError):
+    except JoseError, ValueError, TypeError:
         return False
 
 

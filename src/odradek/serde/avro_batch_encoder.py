@@ -223,7 +223,7 @@ def _unscaled(values: Sequence[Decimal], precision: int, scale: int) -> list[int
             return list(map(int, texts))
         if set(map(itemgetter(-scale - 1), texts)) == {"."}:
             return [int(text.replace(".", "")) for text in texts]
-    except (ValueError, IndexError):
+    except ValueError, IndexError:
         pass  # an exponent, or fewer places
     return None
 

@@ -72,7 +72,7 @@ def fast_encoder(schema: Any) -> FastEncoder:
         out = bytearray()
         try:
             write(value, out)
-        except (_Unsupported, ValueError, TypeError, LookupError, ArithmeticError, AttributeError, struct.error):
+        except _Unsupported, ValueError, TypeError, LookupError, ArithmeticError, AttributeError, struct.error:
             declines += 1
             return None
         declines = 0

@@ -184,7 +184,7 @@ def _logical(schema: Mapping[str, Any], data: Any) -> Converted | None:
             if _NUMERIC.fullmatch(data.strip()):
                 return _compact_date(data.strip()) if kind == "date" else None
             return _MOMENTS[kind](data), True
-    except (ValueError, InvalidOperation):
+    except ValueError, InvalidOperation:
         pass
     return None
 

@@ -73,7 +73,7 @@ def _converted(convert: Convert, value: Any) -> Any:
     """A field serializer can write a value that does not match the schema. The validator reports that, if it is enabled."""
     try:
         return convert(value)
-    except (TypeError, AttributeError):
+    except TypeError, AttributeError:
         return value
 
 

@@ -104,5 +104,5 @@ def _linear(pattern: str) -> Any:
         # RE2 would read `{,n}` as text.
         translated = re.sub(r"(?<!\\)\{,", "{0,", translate(pattern, UNICODE_WORDS, for_re2=True))
         return None if _OTHER_LINE_ENDS.search(pattern) or _INNER_END.search(translated) else re2.compile(translated.encode(), options)
-    except (re.error, re2.error, UnicodeEncodeError):
+    except re.error, re2.error, UnicodeEncodeError:
         return None

@@ -155,7 +155,7 @@ def _multiple_of(validator: Any, divisor: Any, instance: Any, _: Any) -> Iterato
         return
     try:
         is_multiple = Fraction(str(instance)) % Fraction(str(divisor)) == 0
-    except (ValueError, ZeroDivisionError):  # NaN, an infinity, or a divisor too small for a float
+    except ValueError, ZeroDivisionError:  # NaN, an infinity, or a divisor too small for a float
         is_multiple = False
     if not is_multiple:
         yield ValidationError(f"{instance!r} is not a multiple of {divisor}")

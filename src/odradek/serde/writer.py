@@ -94,5 +94,5 @@ def primitive_bytes(name: str, text: bytes) -> bytes:
             {b"true": True, b"false": False}[text.strip()] if name == "boolean" else (float if name in ("float", "double") else int)(text)
         )
         return PRIMITIVES[name].encode(value)
-    except (KeyError, ValueError, TypeError):
+    except KeyError, ValueError, TypeError:
         raise SerdeError(f"{text.decode(errors='replace')!r:.60} is not a valid {name}") from None

@@ -86,7 +86,7 @@ class ReplicaRouter:
     def _repeat_if_rejected(self, execute: _Execute, sql: str, params: Any, many: bool, context: dict[str, Any]) -> Any:
         try:
             return execute(sql, params, many, context)
-        except (NotSupportedError, ProgrammingError):
+        except NotSupportedError, ProgrammingError:
             if sql == self._wait_statement:
                 raise
             context["cursor"].cursor = connections[self.primary].cursor()

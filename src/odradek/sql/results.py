@@ -50,7 +50,7 @@ class Rows:
     def __init__(
         self,
         columns: Sequence[Column],
-        batches: AsyncGenerator[list[Row], None],
+        batches: AsyncGenerator[list[Row]],
         query_id: str = "",
         is_push: bool = False,
         warnings: list[str] | None = None,
@@ -92,7 +92,7 @@ class Rows:
     def of(cls, columns: Sequence[Column], rows: list[Row], query_id: str = "") -> Rows:
         """Wrap a finished result."""
 
-        async def batches() -> AsyncGenerator[list[Row], None]:
+        async def batches() -> AsyncGenerator[list[Row]]:
             yield rows
 
         result = cls(columns, batches(), query_id)

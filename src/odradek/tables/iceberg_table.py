@@ -187,7 +187,7 @@ class IcebergTable:
                 # A schema change also refreshes the table, so the positions have to be checked again.
                 if not self._add_columns(table, rows.schema) and self._commit(table, rows, positions, misfits_count, upserts):
                     return
-            except (CommitFailedException, CommitStateUnknownException):
+            except CommitFailedException, CommitStateUnknownException:
                 # The refreshed offsets show whether a commit with an unknown outcome succeeded.
                 table.refresh()
         raise CommitFailedException(f"{ATTEMPTS_MAX} commits to {self._name} in a row lost to other writers")

@@ -84,7 +84,7 @@ def _needed_names(table: Table, expiry: SnapshotExpiry) -> set[str]:
 def _is_own_metadata(table: Table, path: str) -> bool:
     try:
         return bool(FromInputFile.table_metadata(table.io.new_input(path)).table_uuid == table.metadata.table_uuid)
-    except (FileNotFoundError, EOFError, ValueError, ValidationError):
+    except FileNotFoundError, EOFError, ValueError, ValidationError:
         return False
 
 

@@ -77,7 +77,7 @@ def _is_used_by_another_cluster(table: Table, location: str) -> bool:
         with table.io.new_input(f"{location}/metadata/{HINT_FILE}").open() as stream:
             version = stream.read().decode().strip()
         earlier = FromInputFile.table_metadata(table.io.new_input(f"{location}/metadata/{version}{METADATA_SUFFIX}"))
-    except (FileNotFoundError, EOFError, ValueError, ValidationError):
+    except FileNotFoundError, EOFError, ValueError, ValidationError:
         # A purge of a dropped table leaves only the hint.
         return False
     return earlier.properties.get(OWNER_PROPERTY) not in (None, table.properties.get(OWNER_PROPERTY))

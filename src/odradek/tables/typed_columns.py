@@ -140,7 +140,7 @@ def fitter(type_: Type, column: pa.DataType, on_misfit: Callable[[str | None], N
     def fit_or_null(value: Any) -> Any:
         try:
             return value if value is None or fit is None else fit(value)
-        except (ValueError, ArithmeticError, RecursionError):
+        except ValueError, ArithmeticError, RecursionError:
             on_misfit(path)
             return None
 

@@ -36,7 +36,7 @@ def primitives(*, encode_hint: str = "", decode_hint: str = "") -> Mapping[str, 
         def encode(value: Any) -> bytes:
             try:
                 return pack(value)
-            except (struct.error, OverflowError):
+            except struct.error, OverflowError:
                 raise TypeError(f"{value!r:.60} is not a {name}{encode_hint}") from None
 
         def decode(data: bytes) -> Any:

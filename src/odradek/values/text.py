@@ -85,7 +85,7 @@ def renderer(root: Type, style: Style) -> Convert:
         def render(count: int) -> Any:
             try:
                 return plain(convert(count), style)
-            except (ValueError, OverflowError):
+            except ValueError, OverflowError:
                 return count
 
         return render

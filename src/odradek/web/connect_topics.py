@@ -30,7 +30,7 @@ def is_config_record(key: bytes | None, value: bytes | None) -> bool:
     """Whether a record has the form of a configuration or a session key in Connect's config topic."""
     try:
         data = json.loads(value) if key and value and key.startswith(CONFIG_KEYS) else None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     if not isinstance(data, dict):
         return False

@@ -219,6 +219,6 @@ def _writer_of(record: Record) -> str | None:
 def _is_audit_entry(value: bytes | None) -> bool:
     try:
         entry = json.loads(value or b"")
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     return isinstance(entry, dict) and {"principal", "operation", "allowed"} <= entry.keys()

@@ -114,7 +114,7 @@ def our_answer(kind, pattern, text, extra):
                 return str(date_time_formatter.parse_timestamp(text, pattern, extra))
         found = (regex.compile_pattern if kind == "re" else regexes.compiled)(pattern).search(text)
         return text if found is None else text[: found.start()] + regex.expand(found, extra) + text[found.end() :]
-    except (ValueError, SettingError, re.error):
+    except ValueError, SettingError, re.error:
         return "error"
 
 

@@ -316,7 +316,7 @@ class Comparison:
     def _run(self, case, as_view):
         try:
             expected = self.source_rows(case.database, without_oracle_bug(case))
-        except (psycopg.Error, pymysql.MySQLError):
+        except psycopg.Error, pymysql.MySQLError:
             return Outcome(case, "skipped")
         try:
             found = self._rows(case, as_view)

@@ -232,7 +232,7 @@ async def _is_send_accepted(producer: Producer | LockstepProducer, topic: str) -
         await asyncio.sleep(0)
     try:
         producer.send(topic, "sent during a commit", partition=0)
-    except (Misuse, ClientError):
+    except Misuse, ClientError:
         return False
     return True
 

@@ -348,7 +348,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
             return
         try:
             call.context.run(call.callback, *call.arguments)
-        except (SystemExit, KeyboardInterrupt):
+        except SystemExit, KeyboardInterrupt:
             raise
         except BaseException as error:
             message = f"Exception in callback {call.callback!r}"

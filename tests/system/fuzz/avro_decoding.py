@@ -22,7 +22,7 @@ def valid_payloads(parsed, values):
         try:
             parsed.check(row)
             yield encoded(parsed, row)
-        except (SerdeError, ValueError, TypeError, ArithmeticError):
+        except SerdeError, ValueError, TypeError, ArithmeticError:
             continue
 
 

@@ -48,7 +48,7 @@ class Client:
             return response
         except TimeoutError:
             return Fields(error_code="NO_RESPONSE")
-        except (ConnectionError, asyncio.IncompleteReadError):
+        except ConnectionError, asyncio.IncompleteReadError:
             return Fields(error_code="DISCONNECTED")
         finally:
             if connection is not None:

@@ -59,7 +59,7 @@ def time_zone(name: str) -> tzinfo:
     elif _REGION.fullmatch(name):
         try:
             return ZoneInfo(name)
-        except (KeyError, ValueError, OSError):
+        except KeyError, ValueError, OSError:
             pass
     raise ValueError(f"Unknown time-zone ID: {name[:100]}")
 

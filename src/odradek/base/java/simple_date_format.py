@@ -51,7 +51,7 @@ class SimpleDateFormat:
             days, ms, zone = self._parse(text)
             local_ms = (days or 0) * DAY_MS + (ms or 0)
             return _EPOCH + (local_ms if zone is None else from_local(local_ms, zone)) * _MS
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             raise ValueError(f"Could not parse timestamp: value ({text}) does not match pattern ({self.pattern})") from None
 
 

@@ -351,7 +351,7 @@ def read_one(
         return result
     except OffsetOutOfRange:
         return PartitionResult(fetch, partition, ErrorCode.OFFSET_OUT_OF_RANGE)
-    except (KnownCorruption, CorruptRecords):
+    except KnownCorruption, CorruptRecords:
         # Clients retry a storage error, which is right only if another replica can repair this one.
         has_peers = partition.registration is not None and len(partition.registration.replicas) > 1
         return PartitionResult(fetch, partition, ErrorCode.KAFKA_STORAGE_ERROR if has_peers else ErrorCode.CORRUPT_MESSAGE)

@@ -128,7 +128,7 @@ class RemoteRead:
             return False
         try:
             self.found = self._slice(opened, self.part, never_waits=True)
-        except (OdradekError, OSError):
+        except OdradekError, OSError:
             # The data nearly always just needs to be downloaded. Any other error recurs in the thread.
             return False
         return True

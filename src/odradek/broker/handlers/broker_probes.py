@@ -64,7 +64,7 @@ async def _reaches(brokers: BrokerPeers, broker_id: int) -> bool:
     request = ApiVersionsRequest(client_software_name="odradek-node", client_software_version="1")
     try:
         await brokers.probe(broker_id, request, ApiVersionsResponse, PROBE_TIMEOUT_S)
-    except (TimeoutError, ConnectionRefusedError):
+    except TimeoutError, ConnectionRefusedError:
         return False
     except OSError as error:
         return error.errno not in (errno.EHOSTUNREACH, errno.ENETUNREACH)

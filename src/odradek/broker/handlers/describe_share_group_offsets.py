@@ -140,7 +140,7 @@ async def _list_offsets(node: Node, broker_id: int, topics: list[ListOffsetsTopi
     request = ListOffsetsRequest(replica_id=CONSUMER_REPLICA_ID, topics=topics)
     try:
         response = await node.brokers.request(broker_id, ListOffsetsRequest, lambda _: request, ListOffsetsResponse, LIST_OFFSETS_TIMEOUT_S)
-    except (OSError, ProtocolViolation):
+    except OSError, ProtocolViolation:
         return {}
     return {
         TopicPartition(topic.name, found.partition_index): Refusal(error_entry(found.error_code).code) if found.error_code else found.offset

@@ -59,7 +59,7 @@ class _CleanerProcess:
                 if not isinstance(response, int):
                     break
                 message = _may_go_on(pace, response)
-        except (EOFError, BrokenPipeError):
+        except EOFError, BrokenPipeError:
             self._process = None
             raise CleanerEnded(f"the cleaner process {describe_exit(process.finish(EXIT_GRACE_S))}") from None
         if isinstance(response, Exception):

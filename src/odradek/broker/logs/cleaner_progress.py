@@ -54,7 +54,7 @@ async def query_progress(brokers: BrokerPeers, broker_id: int, partitions: Seque
     resource = DescribeConfigsResource(resource_type=ResourceType.BROKER, resource_name=str(broker_id), configuration_keys=keys)
     try:
         response = await brokers.probe(broker_id, DescribeConfigsRequest(resources=[resource]), DescribeConfigsResponse, REQUEST_TIMEOUT_S)
-    except (OSError, ProtocolViolation):
+    except OSError, ProtocolViolation:
         return [NoProgress.UNAVAILABLE] * len(keys)
     codes = [result.error_code for result in response.results]
     if codes == [ErrorCode.CLUSTER_AUTHORIZATION_FAILED]:

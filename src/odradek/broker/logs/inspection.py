@@ -116,7 +116,7 @@ class Inspection:
     def _indexed_position(self, offset: int) -> int:
         try:
             position = self._segment.offset_index.position_for(offset)
-        except (OSError, CorruptIndex):
+        except OSError, CorruptIndex:
             return 0
         return position if 0 <= position < self._size else 0
 
@@ -124,7 +124,7 @@ class Inspection:
         """The last offset of the first indexed batch from `position` on."""
         try:
             return self._segment.offset_index.offset_at_or_behind(position) if position < self._size else None
-        except (OSError, CorruptIndex):
+        except OSError, CorruptIndex:
             return None
 
     def _known_damage(self) -> list[Damage]:

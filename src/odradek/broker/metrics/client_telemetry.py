@@ -67,7 +67,7 @@ class ClientTelemetry:
             try:
                 plain = decompress(Codec(push.codec), metrics, size_max)
                 self._pushed.take(client, attributes.get("client_id", ""), subscription, plain, now_ms)
-            except (CorruptRecords, ProtocolViolation):
+            except CorruptRecords, ProtocolViolation:
                 self.subscriptions.failed(client, ErrorCode.INVALID_RECORD)
                 return ErrorCode.INVALID_RECORD
         return ErrorCode.NONE

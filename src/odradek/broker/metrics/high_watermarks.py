@@ -45,5 +45,5 @@ class RemoteHighWatermarks:
         request = ListOffsetsRequest(replica_id=CONSUMER_REPLICA_ID, topics=topics)
         try:
             return await self._brokers.request(leader, ListOffsetsRequest, lambda _: request, ListOffsetsResponse, TIMEOUT_S)
-        except (OSError, ProtocolViolation):
+        except OSError, ProtocolViolation:
             return ListOffsetsResponse()

@@ -165,7 +165,7 @@ class Work:
                 check_record_sizes(body, self._rules.record_bytes_max, pause)
             survey.start(start, end, header.record_count, header.base_timestamp)
             survey.scan_all(body, pause)
-        except (CorruptRecords, NotPlain, OversizedRecord):
+        except CorruptRecords, NotPlain, OversizedRecord:
             return False
         return accept_surveyed(survey, part, header, self._data, self._rules, self._now_ms)
 

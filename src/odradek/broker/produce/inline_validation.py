@@ -79,7 +79,7 @@ class InlineValidation:
             survey.start(start, end, header.record_count, header.base_timestamp)
             survey.collect_ids(part.key_ids, part.value_ids)
             survey.go_on(body, RECORDS_MAX)
-        except (CorruptRecords, NotPlain, OversizedRecord):
+        except CorruptRecords, NotPlain, OversizedRecord:
             return False
         return accept_surveyed(survey, part, header, data, rules, now_ms)
 

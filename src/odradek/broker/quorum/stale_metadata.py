@@ -129,7 +129,7 @@ class StaleMetadataWatch:
         try:
             async with asyncio.timeout(QUERY_TIMEOUT_S):
                 response = cast(DescribeQuorumResponse, await query)
-        except (OSError, ProtocolViolation, RequestRefused):
+        except OSError, ProtocolViolation, RequestRefused:
             return
         for topic in response.topics:
             for partition in topic.partitions:

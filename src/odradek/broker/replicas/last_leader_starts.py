@@ -72,7 +72,7 @@ class LastLeaderStarts:
         }
         try:
             ends = await query_log_ends(self._brokers, broker_id, list(by_query))
-        except (OSError, ProtocolViolation):
+        except OSError, ProtocolViolation:
             return
         moved = []
         for query, end in ends.items():

@@ -56,7 +56,7 @@ async def _leader_offset(partition: Partition, leader: int, brokers: BrokerPeers
     request = ListOffsetsRequest(replica_id=partition.node_id, topics=[ListOffsetsTopic(name=partition.topic, partitions=[query])])
     try:
         response = await brokers.request(leader, ListOffsetsRequest, lambda _: request, ListOffsetsResponse, timeout_s)
-    except (OSError, ProtocolViolation):
+    except OSError, ProtocolViolation:
         return None
     offsets = [result.offset for topic in response.topics for result in topic.partitions if result.error_code == ErrorCode.NONE]
     return offsets[0] if offsets else None

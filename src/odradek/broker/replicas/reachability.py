@@ -122,7 +122,7 @@ class Reachability:
         request = DescribeConfigsRequest([DescribeConfigsResource(ResourceType.BROKER, str(witness), keys)])
         try:
             response = await self._brokers.probe(witness, request, DescribeConfigsResponse, REPORT_TIMEOUT_S)
-        except (OSError, ProtocolViolation):
+        except OSError, ProtocolViolation:
             return None
         values = {entry.name: entry.value for result in response.results for entry in result.configs}
         if not values:

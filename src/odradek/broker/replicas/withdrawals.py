@@ -102,7 +102,7 @@ class Withdrawals:
             response = await self._brokers.request(
                 broker_id, DescribeLogDirsRequest, lambda _: request, DescribeLogDirsResponse, PEER_TIMEOUT_S
             )
-        except (OSError, ProtocolViolation):
+        except OSError, ProtocolViolation:
             self._silent_brokers.add(broker_id)
             return
         self._silent_brokers.discard(broker_id)

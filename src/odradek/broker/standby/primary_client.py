@@ -74,7 +74,7 @@ class PrimaryClient:
             if error.code is not ErrorCode.LEADER_NOT_AVAILABLE:
                 self._turn += 1
             raise
-        except (OSError, ProtocolViolation):
+        except OSError, ProtocolViolation:
             self._turn += 1
             raise
 

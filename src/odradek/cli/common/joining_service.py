@@ -75,7 +75,7 @@ def follow_running_server(options: argparse.Namespace, service: str, client: Map
     try:
         document = usage_document(context, service, url)
         uses = [] if document is None else parse_uses(document, asyncio.run(_cluster_id(client)))
-    except (OSError, HTTPException, ValueError):
+    except OSError, HTTPException, ValueError:
         return False
     if document is None or not any(use.name == state_topic and use.role is Role.STATE for use in uses):
         return False

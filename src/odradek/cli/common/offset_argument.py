@@ -39,7 +39,7 @@ def offset_argument(text: str, *, zone: tzinfo | None = None, now: datetime | No
             found = found.astimezone() if zone is None else found.replace(tzinfo=zone)
             name = f"local time, {found.tzname()}" if zone is None else found.tzname()
             note = f"{text!r} is read as {found.isoformat()} ({name})"
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise argparse.ArgumentTypeError(
             f"{text!r} is not an offset or a time; write beginning, end, -10, an offset, 2h, 'yesterday 14:00' or 2026-01-31T12:00"
         ) from None

@@ -24,7 +24,7 @@ def known_names(kind: str, bootstrap: str | None, context: str | None) -> Sequen
         options = argparse.Namespace(bootstrap=bootstrap, context=context)
         choose_cluster(options)
         return _of_cluster(kind, options)
-    except (CommandFailed, OdradekError, OSError):
+    except CommandFailed, OdradekError, OSError:
         return ()
 
 

@@ -72,7 +72,7 @@ async def apis_for_client(address: Address, connector: Connector, timeout_s: flo
             apis = ApiVersionsResponse.decode(response, 0, OLDEST_VERSION)[0].api_keys
             # A listener responds to ApiVersions even before SASL authentication.
             is_served = await first_response(reader, writer, MetadataRequest(topics=[]), timeout_s)
-    except (OSError, EOFError, OdradekError):
+    except OSError, EOFError, OdradekError:
         return ()
     return apis if is_served else ()
 
@@ -84,7 +84,7 @@ async def presented_certificate(address: Address, connector: Connector, timeout_
         with closing(writer):
             session = writer.get_extra_info("ssl_object")
             certificate = session and session.getpeercert(binary_form=True)
-    except (OSError, EOFError, OdradekError):
+    except OSError, EOFError, OdradekError:
         return []
     return expiries_in(ssl.DER_cert_to_PEM_cert(certificate), str(address)) if certificate else []
 
@@ -112,7 +112,7 @@ async def first_response(reader: asyncio.StreamReader, writer: asyncio.StreamWri
             return head if size > _FRAME_BYTES_MAX else (await reader.readexactly(size))[_CORRELATION_ID_BYTES:]
     except ssl.SSLError:
         raise
-    except (OSError, TimeoutError, asyncio.IncompleteReadError):
+    except OSError, TimeoutError, asyncio.IncompleteReadError:
         return b""
 
 
@@ -134,7 +134,7 @@ async def _inspected(address: Address, context: ssl.SSLContext | None, timeout_s
             is_open = bool(await first_response(reader, writer, MetadataRequest(topics=[]), timeout_s))
     except ssl.SSLError as error:
         return Spoken(is_tls=True, is_certificate_wanted=True) if is_certificate_missing(error) else Stranger.SILENT
-    except (OSError, TimeoutError):
+    except OSError, TimeoutError:
         return Stranger.SILENT
     spoken = Spoken(context is not None, apis, is_open)
     return spoken if is_open else replace(spoken, mechanisms=await _mechanisms(address, context, timeout_s))
@@ -146,7 +146,7 @@ async def _mechanisms(address: Address, context: ssl.SSLContext | None, timeout_
         async with _connected(address, context, timeout_s) as (reader, writer):
             response = await first_response(reader, writer, SaslHandshakeRequest(mechanism="?"), timeout_s)
             return SaslHandshakeResponse.decode(response, 0, OLDEST_VERSION)[0].mechanisms
-    except (OSError, TimeoutError, ProtocolViolation):
+    except OSError, TimeoutError, ProtocolViolation:
         return ()
 
 

@@ -55,7 +55,7 @@ def _service(path: Path, name: str) -> dict[str, str]:
     parser = configparser.ConfigParser(interpolation=None, delimiters=("=",), strict=False)
     try:
         parser.read(path, encoding="utf-8")
-    except (configparser.Error, UnicodeDecodeError):
+    except configparser.Error, UnicodeDecodeError:
         # The parser's message would quote a line, which can have a password.
         raise SettingError(f"{path} is not a valid service file. It needs lines of [SERVICE] and NAME=VALUE.") from None
     if not parser.has_section(name):

@@ -176,7 +176,7 @@ async def _plans(
             plan = await _plan(admin, options, group_id, committed[group_id], given)
             current = {partition: one for partition, one in committed[group_id].items() if one.offset >= 0}
             plans.append(_GroupPlan(group_id, current, plan, is_share_group=group_id in shared or group_id in new_shared))
-        except (DeadlinePassed, NoBrokerReached):
+        except DeadlinePassed, NoBrokerReached:
             raise
         except ClientError as error:
             failures.append(failed(f'cannot reset group "{group_id}"', error))
@@ -197,7 +197,7 @@ async def _new_share_groups(admin: AdminClient, missing: list[str], given_type: 
     # A group whose settings the user may not describe, or a broker without group settings, gets a consumer group.
     try:
         described = await admin.settings.describe([Resource(ResourceType.GROUP, group_id) for group_id in missing])
-    except (Refused, UnsupportedByBroker):
+    except Refused, UnsupportedByBroker:
         return []
     return [
         resource.name

@@ -73,7 +73,7 @@ def reject_copy(nodes: Sequence[Settings], *, is_cluster_named: bool) -> None:
     try:
         identity = read_meta_properties(RealFileSystem(), directory)
         stored = read_stored_metadata(RealFileSystem(), directory)
-    except (OSError, CorruptRecords):
+    except OSError, CorruptRecords:
         # The start repairs or reports this.
         return
     local_ids = {node[NODE_ID] for node in nodes}
@@ -129,7 +129,7 @@ def _controller_addresses(settings: Settings, stored: StoredMetadata) -> list[Ad
 def _leader_view(settings: Settings, stored: StoredMetadata, cluster_id: str, node_ids: Collection[int]) -> LeaderView | None:
     try:
         connector = connector_with(controller_client_settings(settings))
-    except (Misuse, SettingError):
+    except Misuse, SettingError:
         # The node supports more kinds of credentials than a client does, and reports invalid ones itself.
         return None
 

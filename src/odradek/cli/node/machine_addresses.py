@@ -46,7 +46,7 @@ def _resolved(host: str) -> list[str]:
     """Return the addresses of `host`, or nothing if it cannot be resolved."""
     try:
         return [str(entry[4][0]) for entry in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)]
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return []
 
 

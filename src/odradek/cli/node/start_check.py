@@ -125,7 +125,7 @@ def _has_served(settings: Settings, filesystem: FileSystem) -> bool:
 def _identity(filesystem: FileSystem, path: str) -> MetaProperties | None:
     try:
         return read_meta_properties(filesystem, path)
-    except (OdradekError, OSError):
+    except OdradekError, OSError:
         # The report already lists the reason as a problem.
         return None
 

@@ -17,5 +17,5 @@ def terminal_columns() -> int:
     try:
         # `sys.stdout` may have been replaced by an object that is not a file.
         return os.get_terminal_size(sys.__stdout__.fileno() if sys.__stdout__ else 1).columns or COLUMNS_DEFAULT
-    except (AttributeError, ValueError, OSError):
+    except AttributeError, ValueError, OSError:
         return COLUMNS_DEFAULT

@@ -36,7 +36,7 @@ def controller_address(text: str) -> Address:
     """An argparse type for a single HOST:PORT."""
     try:
         (address,) = parse_addresses(text)
-    except (Misuse, ValueError):
+    except Misuse, ValueError:
         raise argparse.ArgumentTypeError(f"{text!r} is not HOST:PORT") from None
     return address
 

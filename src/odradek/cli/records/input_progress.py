@@ -21,7 +21,7 @@ class InputProgress:
         self._file, self._size, self._began_s = None, 0, now_s
         try:
             found = os.fstat(file.fileno())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return
         if stat.S_ISREG(found.st_mode):
             self._file, self._size = file, found.st_size

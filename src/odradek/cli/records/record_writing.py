@@ -120,7 +120,7 @@ class RecordWriting:
         help_line = f"to allow larger records, raise --set {MAX_REQUEST_SIZE.name}=BYTES and the topic's max.message.bytes"
         return CommandFailed(f"{where}: {error}", help_line=help_line, code=ExitCode.WRONG_USAGE)
 
-    async def _read_lines(self) -> AsyncGenerator[LineBlock, None]:
+    async def _read_lines(self) -> AsyncGenerator[LineBlock]:
         async for blocks in ReadAhead(self._line_blocks(), BLOCKS_AHEAD):
             for name, lines in blocks:
                 if name != self._name:
@@ -282,7 +282,7 @@ def _standard_input() -> BinaryIO:
     """Open stdin unbuffered. A thread that is blocked in a buffered read could not be abandoned at exit."""
     try:
         return io.FileIO(sys.stdin.fileno(), closefd=False)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return sys.stdin.buffer
 
 

@@ -78,7 +78,7 @@ async def _promote(admin: AdminClient, options: argparse.Namespace) -> Report:
         await _until_cancelled(admin, options.timeout)
     try:
         after = await _carry_out(admin, options)
-    except (CommandFailed, asyncio.CancelledError):
+    except CommandFailed, asyncio.CancelledError:
         if not is_forced:
             await _abandon_switch(admin)
         raise

@@ -79,6 +79,6 @@ def _replay(found: RemoteLogs, value: bytes, batch_epoch: int) -> None:
             if segment is not None:
                 found.deleted[segment.segment_id] = segment
         log.replay(decoded, batch_epoch)
-    except (CorruptRecords, ValueError):
+    except CorruptRecords, ValueError:
         # The record is from a later release or another writer. Brokers skip it too.
         return

@@ -46,7 +46,7 @@ class DirectSend:
                 self._placement = producer._placement
             if self.is_closed_inside:
                 raise Misuse(CLOSED_INSIDE)
-        except (KeyboardInterrupt, SystemExit):
+        except KeyboardInterrupt, SystemExit:
             # The record may be in a new batch of which the sender has not been notified.
             if producer._is_open:
                 self._thread.post(producer._wake)

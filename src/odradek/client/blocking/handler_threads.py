@@ -21,7 +21,7 @@ def process_in_threads(consumer: Consumer[Any, Any], bridge: CallBridge, handler
     async def process() -> BaseException | None:
         try:
             await consumer._process(handler, options, is_threaded=True)
-        except (asyncio.CancelledError, GeneratorExit):
+        except asyncio.CancelledError, GeneratorExit:
             raise
         except BaseException as error:
             return error
@@ -39,7 +39,7 @@ def process_in_threads(consumer: Consumer[Any, Any], bridge: CallBridge, handler
 
     try:
         error = bridge.run(start_and_wait, runs_callbacks=True)
-    except (KeyboardInterrupt, SystemExit):
+    except KeyboardInterrupt, SystemExit:
         bridge.run(stop_and_wait, runs_callbacks=True)
         raise
     except BaseException:

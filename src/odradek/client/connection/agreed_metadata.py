@@ -35,7 +35,7 @@ async def _metadata_of(pool: NodePool, node_id: int, request: MetadataRequest) -
         async with asyncio.timeout(RESPONSE_S_MAX):
             connection = await pool.to_node(node_id, REQUEST_TIMEOUT_S)
             return cluster_of(await connection.request(request, MetadataResponse, REQUEST_TIMEOUT_S))
-    except (ClientError, TimeoutError):
+    except ClientError, TimeoutError:
         return None
 
 

@@ -202,7 +202,7 @@ class ClassicMember(GroupMember):
                 continue
             try:
                 await self._beat()
-            except (ConnectionLost, OperationTimedOut):
+            except ConnectionLost, OperationTimedOut:
                 continue
             except ClientError as error:
                 self._fail(error)

@@ -70,7 +70,7 @@ class RecordStream(ABC, Generic[Key, Value]):
         window.index = index + 1
         return window.records[index]
 
-    async def __aiter__(self) -> AsyncGenerator[ConsumerRecord[Key, Value], None]:
+    async def __aiter__(self) -> AsyncGenerator[ConsumerRecord[Key, Value]]:
         """Every record, until the consumer is closed. Each step is a `get`, so the loop can be left at any record."""
         self._check_open()
         delivery, clock = self._delivery, self._clock

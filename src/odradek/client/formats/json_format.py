@@ -31,7 +31,7 @@ def is_json_type(kind: Any) -> bool:
     """Whether JSON can represent the type, so that its decoder reads back what its encoder wrote."""
     try:
         return is_pydantic_model(kind) or not isinstance(msgspec.inspect.type_info(kind), msgspec.inspect.CustomType)
-    except (TypeError, NameError):
+    except TypeError, NameError:
         return False
 
 

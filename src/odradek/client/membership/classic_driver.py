@@ -69,7 +69,7 @@ class ClassicDriver:
             while True:
                 try:
                     outcome, code, assignment = await self._join_once(protocols(), assign, reason)
-                except (ConnectionLost, OperationTimedOut):
+                except ConnectionLost, OperationTimedOut:
                     if not may_retry():
                         raise
                 else:

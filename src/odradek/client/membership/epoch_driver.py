@@ -84,7 +84,7 @@ class EpochDriver(Generic[Response]):
                     await self._leave_stalled()
                 elif state.is_member or adapter.may_join():
                     await self.beat()
-            except (ConnectionLost, OperationTimedOut):
+            except ConnectionLost, OperationTimedOut:
                 # However long the cluster is unreachable, there is a next heartbeat.
                 pass
             except ClientError as error:

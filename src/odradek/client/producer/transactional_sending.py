@@ -122,7 +122,7 @@ class TransactionalSending(ABC):
         except Fenced:
             if not is_interrupted:
                 raise
-        except (ClientError, TimeoutError, Misuse):
+        except ClientError, TimeoutError, Misuse:
             # Either the transaction has ended already, or the abort is retried before the next one begins.
             pass
 

@@ -231,7 +231,7 @@ class ProducerIdentity:
                 if prepare is not None:
                     await prepare()
                 await self._end(is_committed=is_committed)
-        except (ClientError, Misuse):
+        except ClientError, Misuse:
             raise
         except BaseException:
             # A commit may or may not have reached the coordinator. Only an abort finds a safe way to continue.

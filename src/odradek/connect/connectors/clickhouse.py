@@ -112,7 +112,7 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
         try:
             async with aclosing(ClickHouseWriter(settings, retries=0)) as writer:
                 response = await writer.execute("SELECT version()", {}, b"")
-        except (RetriableError, SettingError):
+        except RetriableError, SettingError:
             return {}  # the task reports it
         found = re.match(r"(\d+)\.(\d+)", response.shown)
         if response.status == 200 and (found is None or (int(found[1]), int(found[2])) < _TOKEN_VERSION):

@@ -73,7 +73,7 @@ class ClientToken:
             content = json.loads(response.content)
             self._token = str(content[request.token_property])
             lifetime_s = float(content.get("expires_in") or LIFETIME_S)
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             # Report only the status, because the response body may contain the secret.
             raise ConnectError(f"{shown_url(request.url)} returned no {request.token_property}: HTTP status {response.status}") from None
         self._until_s = self._now_s() + max(lifetime_s - EARLY_S, lifetime_s / 2)

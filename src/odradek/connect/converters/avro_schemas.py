@@ -141,7 +141,7 @@ def _with_default(schema: Schema, default: Any, *, is_row: bool) -> Schema:
         return schema
     try:
         return replace_schema(schema, default=as_logical(schema, default.encode("iso-8859-1") if schema.type == "bytes" else default))
-    except (DataError, AttributeError):
+    except DataError, AttributeError:
         # Avro does not check a default against its logical type, and every record has its own value.
         return schema
 

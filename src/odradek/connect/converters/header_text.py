@@ -51,7 +51,7 @@ def value_in_text(text: str) -> tuple[Any, Schema | None]:
             return parsed_json(text.encode()), None
         if len(text) > 1 and text[0] == text[-1] == '"':
             return parsed_json(text.encode()), STRING
-    except (ValueError, DataError):
+    except ValueError, DataError:
         pass  # not parsable after all, so keep it as a string
     return text, STRING
 

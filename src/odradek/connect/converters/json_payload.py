@@ -148,7 +148,7 @@ def _logical_reader(schema: Schema) -> Change:
 def _bytes_in(value: Any) -> bytes:
     try:
         return base64.b64decode(value, validate=True)
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         _refuse(value, "base64")
 
 

@@ -160,7 +160,7 @@ class RegisteredTypes:
             return self._retyped.get((registered, schema), lambda: _retyped(schema, self._translate(registered, schema)))
         except RegistryUnavailable:
             raise
-        except (NamelessSubject, RegistryRefused, DataError):
+        except NamelessSubject, RegistryRefused, DataError:
             return None  # the serializer reports what matters
 
 

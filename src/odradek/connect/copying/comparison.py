@@ -76,7 +76,7 @@ def _digest(value: Any) -> bytes:
 def _parsed(text: str) -> Any:
     try:
         return (decode_json(text),)
-    except (ValueError, ArithmeticError, RecursionError):
+    except ValueError, ArithmeticError, RecursionError:
         return text
 
 
@@ -172,7 +172,7 @@ class Comparison:
         try:
             pairs = zip(self._table.key_columns, key, strict=True)
             return encode_json({column.name: nullable(json_conversion(column.type))(value) for column, value in pairs}).decode()
-        except (ValueError, TypeError, AttributeError, KeyError, ArithmeticError):
+        except ValueError, TypeError, AttributeError, KeyError, ArithmeticError:
             # Another writer's key need not have the columns' types.
             return json.dumps(":".join(map(str, key)))
 

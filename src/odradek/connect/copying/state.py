@@ -56,5 +56,5 @@ def parse_state(text: str | None) -> CopyState | None:
     try:
         data = stream.decompress(b64decode(text.removeprefix(_FORMAT), validate=True), _DECODED_BYTES_MAX)
         return msgspec.json.decode(data, type=CopyState) if stream.eof else None
-    except (ValueError, zlib.error):
+    except ValueError, zlib.error:
         return None

@@ -202,7 +202,7 @@ class CopyTask:
             return False
         try:
             await self._report_unless_resting(admin)
-        except (StoreFailed, ClientError):
+        except StoreFailed, ClientError:
             return False
         client_settings = self._plan.client.admin_of_consumer()
         try:

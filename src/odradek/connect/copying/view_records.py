@@ -43,7 +43,7 @@ def parse_sql_type(text: str) -> RowType:
     tokens = _TOKEN.findall(text)[::-1]
     try:
         return _next_type(tokens)
-    except (IndexError, KeyError, RecursionError):
+    except IndexError, KeyError, RecursionError:
         raise ValueError(f"a sink cannot copy the type {text:.80}") from None
 
 
@@ -117,7 +117,7 @@ class ViewDecoder(Decoder):
         def parse(data: bytes) -> dict[str, Any]:
             try:
                 document = decode_json(data if is_plain else payload_of(data, (), is_key))
-            except (ValueError, ArithmeticError, RecursionError):
+            except ValueError, ArithmeticError, RecursionError:
                 document = None
             if type(document) is not dict or (is_plain and not document.keys() >= fields):
                 raise UnfitRecord("the topic has a row without the view's present columns")

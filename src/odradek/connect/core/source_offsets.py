@@ -35,7 +35,7 @@ class SourceOffsets:
         try:
             connector, partition = json.loads(key or b"")
             offset = None if value is None else json.loads(value)
-        except (ValueError, TypeError, RecursionError):
+        except ValueError, TypeError, RecursionError:
             return
         if not isinstance(connector, str) or not isinstance(partition, dict) or key is None:
             return

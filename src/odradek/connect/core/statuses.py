@@ -156,5 +156,5 @@ def _status_of(value: bytes) -> Status | None:
             trace=fields.get("trace"),
             version=fields.get("version"),
         )
-    except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
+    except ValueError, KeyError, TypeError, AttributeError, RecursionError:
         return None

@@ -52,7 +52,7 @@ def scale_of(schema: Schema) -> int:
     """Return a decimal schema's scale. Raises DataError if it is missing."""
     try:
         return int(schema.parameters[SCALE])
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         raise DataError(f"a decimal schema needs the integer parameter {SCALE}") from None
 
 

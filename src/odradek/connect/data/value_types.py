@@ -58,7 +58,7 @@ def connect_schema(root: Type, annotated: Callable[[Type, Schema], Schema]) -> S
 
     try:
         return of(root, 0)
-    except (Inexpressible, TypeTooLarge):
+    except Inexpressible, TypeTooLarge:
         return None
 
 

@@ -105,7 +105,7 @@ class _WorkerHost:
         while True:
             try:
                 message = self._connection.recv()
-            except (EOFError, OSError):
+            except EOFError, OSError:
                 # The worker has died, and the task may already run on another worker.
                 os._exit(1)
             # A message may arrive after the task's event loop has closed.

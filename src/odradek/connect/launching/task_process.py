@@ -82,7 +82,7 @@ async def call_in_process(call: Callable[[], Awaitable[Result]], timeout_s: floa
             outcome: tuple[Result, str | None] = await asyncio.to_thread(own.recv)
         except TimeoutError:
             raise ConnectError(f"it did not finish within {timeout_s:g} s") from None
-        except (EOFError, OSError):
+        except EOFError, OSError:
             raise ConnectError("its process has died") from None
         finally:
             process.kill()
@@ -120,7 +120,7 @@ class _Conversation:
     def _read(self) -> None:
         try:
             message = self._connection.recv()
-        except (EOFError, OSError):
+        except EOFError, OSError:
             self._finish(None)
             return
         match message:

@@ -56,7 +56,7 @@ class Handover:
 async def _latest_offsets(plan: TaskPlan, host: Host) -> Places:
     try:
         return list((await host.owned_offsets()).values())
-    except (RetriableError, StoreFailed):
+    except RetriableError, StoreFailed:
         # The worker is stopping the task, or has lost Kafka. The source itself reports an outdated offset as a gap.
         return plan.offsets
 

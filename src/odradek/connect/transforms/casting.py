@@ -81,7 +81,7 @@ def cast_value(value: Any, schema: Schema | None, kind: TypeName) -> Any:
             value = Decimal(value.text)
     try:
         found = _CASTS[kind](value)
-    except (ValueError, TypeError, OverflowError):
+    except ValueError, TypeError, OverflowError:
         raise DataError(f"Value ({value!r}) was out of range for requested data type {kind}") from None
     if kind in INTEGER_BITS and isinstance(value, int | float | Decimal) and not found - 1 < value < found + 1:
         report_loss(f"a number that Cast converts to {kind}", "it is out of range, so it wraps around or is clamped; cast to a larger type")

@@ -202,7 +202,7 @@ class MaskField(PartChange):
             if not number.is_finite():
                 raise ValueError(text)
             return to_integer(INTEGER_BITS[schema.type] if schema else 64, number) if kind is int else kind(number)
-        except (ValueError, InvalidOperation):
+        except ValueError, InvalidOperation:
             raise DataError(f"replacement={self._replacement} is not a number, but field {name} is numeric") from None
 
 

@@ -153,7 +153,7 @@ def _milliseconds(part: Part) -> int | None:
         if isinstance(value, str | datetime):
             return milliseconds_of(datetime.fromisoformat(value) if isinstance(value, str) else value)
         return None if value is None else int(value) // _UNITS_PER_MS.get(part.schema and part.schema.name, 1)
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         raise DataError("the column of table.field.event.timestamp does not hold a timestamp") from None
 
 

@@ -117,7 +117,7 @@ def _zone_named(name: str) -> tzinfo:
             offset = timedelta(hours=int(found[2]), minutes=int(found[3]), seconds=int(found[4] or 0))
             return timezone(offset if found[1] == "+" else -offset)
         return ZoneInfo(name)
-    except (ValueError, OSError, ZoneInfoNotFoundError):
+    except ValueError, OSError, ZoneInfoNotFoundError:
         raise SettingError(
             f"converted.timezone={name} is neither a zone such as America/Los_Angeles nor an offset such as +08:00"
         ) from None

@@ -119,7 +119,7 @@ class Monitor:
             return None
         try:
             status = await asyncio.wait_for(self._admin.standby.status(), ROLE_WAIT_S_MAX)
-        except (ClientError, TimeoutError):
+        except ClientError, TimeoutError:
             return None
         self._reports_role = status is not None
         return status

@@ -122,7 +122,7 @@ class Service:
     def _rejection(self, status: int, data: bytes) -> Failure:
         try:
             message = str(json.loads(data)["message"]).partition("\nYou can also find")[0]
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             message = data[:500].decode(errors="replace")
         message = redacted_text(message)
         if status in (401, 403):

@@ -31,7 +31,7 @@ def parse_message(line: bytes) -> dict[str, Any]:
     """The response is a JSON array with one element per line."""
     try:
         return dict(_DECODER.decode(line.strip(b"[], \r").decode() or "{}"))
-    except (ValueError, TypeError, RecursionError):
+    except ValueError, TypeError, RecursionError:
         raise Failure("The SQL server sent a row that is not valid JSON", status=502) from None
 
 

@@ -33,5 +33,5 @@ async def _reported(access: Access, url: str, cluster_id: str | None) -> list[Us
     try:
         response = await access.service("A service", url).call("GET", *USAGE_PATH.strip("/").split("/"))
         return parse_uses(response, cluster_id)
-    except (Failure, ValueError):
+    except Failure, ValueError:
         return []

@@ -61,7 +61,7 @@ class Watcher:
             self._fail(failure)
         except TimeoutError:
             self._fail(Failure(f"{service.title} is not responding", f"{service.url}: no response in time", status=503))
-        except (LookupError, TypeError, ValueError, AttributeError):
+        except LookupError, TypeError, ValueError, AttributeError:
             self._fail(Failure(f"{service.title} sent an unexpected response", f"Check that {service.url} is its address.", status=502))
         self._read_s = self._now_s()
 

@@ -74,7 +74,7 @@ class Fields:
         try:
             found = datetime.fromisoformat(self.text(name))
             return max(0, round((found if found.tzinfo else found.replace(tzinfo=UTC)).timestamp() * 1_000))
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             raise Failure(f"The {_label(name)} is invalid", "Enter a time such as 2026-01-31T12:00:00.") from None
 
     def assignments(self, name: str) -> dict[str, str]:

@@ -137,7 +137,7 @@ def reset(page: Page) -> Change:
     async def run() -> str:
         try:
             offsets = {TopicPartition(str(name), int(one)): int(offset) for name, one, offset in json.loads(page.form.text("planned"))}
-        except (ValueError, TypeError, OverflowError):
+        except ValueError, TypeError, OverflowError:
             raise Failure("Preview the reset first") from None
         # The user can edit the form while the preview is loading. JSON protects line breaks in a group id from the browser.
         if page.form.exact("previewed") != json.dumps(command):

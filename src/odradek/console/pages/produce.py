@@ -142,7 +142,7 @@ def _headers(page: Page) -> list[Header]:
         return [Header(name, value.encode()) for name, value in page.form.pairs("headers")]
     try:
         return [Header(name.encode().decode(), printed_bytes(value)) for name, value in json.loads(page.form.text("headers", "[]"))]
-    except (ValueError, TypeError, AttributeError, RecursionError):
+    except ValueError, TypeError, AttributeError, RecursionError:
         raise Failure("The headers are invalid", 'Write a JSON list such as [["name", "text"], ["id", {"base64": "AAE="}]].') from None
 
 

@@ -68,7 +68,7 @@ async def _version(page: Page, subject: str, number: int | str) -> Version:
 def _indented(kind: str, text: str) -> str:
     try:
         data = json.loads(text, parse_float=_exact_float) if kind != "PROTOBUF" else None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         data = None
     return text if data is None else json.dumps(data, indent=2, ensure_ascii=False)
 
@@ -141,7 +141,7 @@ async def new_version(page: Page) -> Response:
 def _schema_body(page: Page) -> dict[str, object]:
     try:
         references = json.loads(page.form.text("references", "[]"))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise Failure("The references are not valid JSON") from None
     return {"schemaType": page.form.choice("type", EXTENSIONS), "schema": page.form.required("schema"), "references": references}
 

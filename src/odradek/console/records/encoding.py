@@ -28,7 +28,7 @@ async def registered_parts(registry: RegistryClient | None, topic: str) -> set[s
     try:
         async with asyncio.timeout(LOOKUP_TIMEOUT_S):
             return {part for part in _PARTS if await asyncio.to_thread(latest_schema, registry, f"{topic}-{part}")}
-    except (RegistryError, TimeoutError):
+    except RegistryError, TimeoutError:
         return set(_PARTS)
 
 

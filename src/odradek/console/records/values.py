@@ -112,7 +112,7 @@ def _members(value: bytes | Decoded | None) -> dict[str, object]:
     """The fields of an object. Any other value has none."""
     try:
         data = value.data if isinstance(value, Decoded) else long_numbers.loads(value or b"null")
-    except (ValueError, ArithmeticError, RecursionError):
+    except ValueError, ArithmeticError, RecursionError:
         return {}
     if not isinstance(data, dict):
         return {}
@@ -155,6 +155,6 @@ def shown_bytes(data: bytes, view: str, length_max: int, size: int) -> Shown:
 def _is_json(text: str) -> bool:
     try:
         json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     return True

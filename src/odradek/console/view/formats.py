@@ -55,7 +55,7 @@ def timestamp(time_ms: int | None) -> str:
         return MISSING
     try:
         return f"{datetime.fromtimestamp(time_ms // 1_000, UTC):%Y-%m-%d %H:%M:%S}.{time_ms % 1_000:03}"
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         return str(time_ms)
 
 

@@ -46,7 +46,7 @@ def schema_entry(value: bytes | None) -> SchemaEntry | None:
     """The version in a record of a registry's topic. None for all other records."""
     try:
         fields = json.loads(value or b"")
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     match fields:
         case {"subject": str(subject), "id": int(schema_id), "schema": str(schema)}:
@@ -60,7 +60,7 @@ def _normalized(schema: str) -> object:
     """Registries format the same schema differently."""
     try:
         parsed = json.loads(schema)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return "".join(schema.split())
     is_primitive = isinstance(parsed, dict) and parsed.keys() == {"type"}
     return parsed["type"] if is_primitive else parsed

@@ -87,7 +87,7 @@ def identity_in(data: bytes) -> Identity:
     """Parse a member's identity. A member with an unreadable identity is not eligible."""
     try:
         return Identity.read(_object(data))
-    except (ValueError, Refusal):
+    except ValueError, Refusal:
         return Identity(host="", port=0, is_eligible=False)
 
 
@@ -99,7 +99,7 @@ def assignment_in(data: bytes) -> Assignment:
         return Assignment(
             leader_id=text(fields, "master"), leader=None if leader is None else Identity.read(leader), error=whole(fields, "error") or 0
         )
-    except (ValueError, Refusal):
+    except ValueError, Refusal:
         return Assignment()
 
 

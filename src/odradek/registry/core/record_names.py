@@ -40,7 +40,7 @@ def _record_names(schema_type: str, text: str) -> tuple[str, ...]:
         return _message_names(text)
     try:
         schema = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return ()
     if not isinstance(schema, dict):
         return ()

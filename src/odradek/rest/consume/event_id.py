@@ -41,6 +41,6 @@ def parse_event_id(topic: str, text: str) -> dict[int, LogPosition]:
             return {
                 index: LogPosition(offset, Uuid(topic_id), landmarks[index][-1:]) for index, offset in zip(landmarks, offsets, strict=True)
             }
-    except (ValueError, zlib.error, msgspec.DecodeError):
+    except ValueError, zlib.error, msgspec.DecodeError:
         pass
     raise RestError(400, f"Last-Event-ID is not the id of an event of the topic {topic}")

@@ -26,7 +26,7 @@ def binary(text: bytes) -> bytes:
     try:
         digits = _string(text)
         return a2b_base64(digits + "=" * (-len(digits) % 4), strict_mode=True)
-    except (ValueError, msgspec.DecodeError):
+    except ValueError, msgspec.DecodeError:
         raise ValueError(f"{text.decode():.40} is not a valid base64 string") from None
 
 

@@ -72,5 +72,5 @@ def _compiled(pattern: str) -> re2._Regexp | None:
     options.log_errors = False
     try:
         return re2.compile(translate(pattern, for_re2=True), options)
-    except (re.error, re2.error, UnicodeEncodeError):
+    except re.error, re2.error, UnicodeEncodeError:
         return None

@@ -37,5 +37,5 @@ class Found:
     nearest: Compare | None = None
 
 
-Findings: TypeAlias = Generator[Found | Compare, bool, None]
+Findings: TypeAlias = Generator[Found | Compare, bool]
 """A rule. Each `yield Compare(...)` returns whether the pair is compatible. Rules never recurse; `comparison.py` drives them."""

@@ -40,7 +40,7 @@ def matched(old: _Branches, new: _Branches, equal: Mapping[int, int]) -> Generat
 
 def _give_a_partner(
     start: int, old: _Branches, new: _Branches, equal: Mapping[int, int], partner_of_new: dict[int, int]
-) -> Generator[Found | Compare, bool, None]:
+) -> Generator[Found | Compare, bool]:
     reached_from: dict[int, int] = {}
     waiting = deque((start,))
     while waiting:

@@ -62,7 +62,7 @@ def _multiple_change(before: Decimal | None, after: Decimal | None) -> str:
 def _is_multiple(number: Decimal, divisor: Decimal) -> bool:
     try:
         return _DIVISION.remainder(number, divisor) == 0
-    except (InvalidOperation, ZeroDivisionError):
+    except InvalidOperation, ZeroDivisionError:
         return False
 
 

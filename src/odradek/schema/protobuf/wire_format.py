@@ -105,7 +105,7 @@ def write_scalar(number: int, type_name: str, value: int | float) -> bytes:
         shape, form = PACKED_AS[type_name]
         try:
             return write_number(number << 3 | shape) + struct.pack(form, value)
-        except (struct.error, OverflowError):
+        except struct.error, OverflowError:
             raise ValueError(f"{value} is not a valid {type_name}") from None
     assert isinstance(value, int)
     if not INTEGER_RANGES[type_name][0] <= value <= INTEGER_RANGES[type_name][1]:

@@ -18,7 +18,7 @@ ITERATIONS_MIN: Final = 4096
 ITERATIONS_MAX: Final = 10_000_000
 
 # Yields the messages to send and receives the replies. It returns when authentication is complete.
-Dialogue = Generator[bytes, bytes, None]
+Dialogue = Generator[bytes, bytes]
 
 
 def plain(username: str, password: str) -> Dialogue:

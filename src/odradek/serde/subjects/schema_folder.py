@@ -67,7 +67,7 @@ def readable_text(schema: Schema) -> str:
             value = json.loads(schema.text)
             if json.dumps(value, ensure_ascii=False, separators=(",", ":")) == schema.text:
                 return json.dumps(value, ensure_ascii=False, indent=2) + "\n"
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             pass
     return schema.text.rstrip("\n") + "\n"
 

@@ -35,7 +35,7 @@ def is_task_metadata(text: str) -> bool:
     """Whether a Streams task has committed this text."""
     try:
         version, _ = HEAD.unpack_from(base64.b64decode(text, validate=True))
-    except (ValueError, struct.error):
+    except ValueError, struct.error:
         return False
     return bool(1 <= version <= VERSION)
 
@@ -59,6 +59,6 @@ def decode_values(text: str) -> tuple[int, dict[str, int], bytes]:
             name, value = struct.unpack_from(f">{size}sq", data, position + 4)
             values[name.decode()] = value
             position += 4 + size + 8
-    except (ValueError, struct.error):
+    except ValueError, struct.error:
         return UNKNOWN_TIME, {}, b""
     return partition_time_ms, values, data[position:]

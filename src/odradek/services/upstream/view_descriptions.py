@@ -96,5 +96,5 @@ def _decoded(text: str) -> ViewDescription | None:
     try:
         data = stream.decompress(b64decode(text, validate=True), _DECODED_BYTES_MAX)
         return msgspec.json.decode(data, type=ViewDescription) if stream.eof else None
-    except (ValueError, zlib.error, msgspec.DecodeError):
+    except ValueError, zlib.error, msgspec.DecodeError:
         return None

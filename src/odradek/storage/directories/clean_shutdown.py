@@ -23,7 +23,7 @@ def read_broker_epoch(filesystem: FileSystem, directory: str) -> int:
     try:
         content = json.loads(filesystem.read_bytes(f"{directory}/{CLEAN_SHUTDOWN_FILE}"))
         epoch = content["brokerEpoch"]
-    except (FileNotFoundError, ValueError, KeyError, TypeError):
+    except FileNotFoundError, ValueError, KeyError, TypeError:
         return NO_BROKER_EPOCH
     return epoch if isinstance(epoch, int) else NO_BROKER_EPOCH
 

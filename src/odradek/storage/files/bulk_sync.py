@@ -40,7 +40,7 @@ def can_sync(descriptor: int) -> bool:
 
         with open("/proc/self/mountinfo", encoding="utf-8", errors="replace") as table:
             return hasattr(ctypes.CDLL(None), "syncfs") and is_trusted(os.uname().release, table.read(), os.fstat(descriptor).st_dev)
-    except (ImportError, OSError):
+    except ImportError, OSError:
         return False
 
 

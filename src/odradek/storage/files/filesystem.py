@@ -314,7 +314,7 @@ def _status(path: str) -> os.stat_result | None:
     """Stat `path`, or return None if it does not exist. Unlike `os.path.exists`, this raises on a disk error."""
     try:
         return os.stat(path)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
 
 

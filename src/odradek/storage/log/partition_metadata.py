@@ -28,7 +28,7 @@ def read_partition_metadata(filesystem: FileSystem, directory: str) -> Uuid | No
         if lines[0].split(":")[1].strip() != str(METADATA_VERSION):
             raise CorruptCheckpoint(f"{path} is not of version {METADATA_VERSION}")
         topic_id = uuid_from_text(lines[1].split(":")[1].strip())
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         raise CorruptCheckpoint(f"{path} does not hold a topic id") from None
     if topic_id == ZERO_UUID:
         raise CorruptCheckpoint(f"{path} holds the zero topic id")

@@ -64,7 +64,7 @@ def _end_offset(filesystem: FileSystem, directory: str, base_offset: int, size: 
     segment = Segment(OpenFiles(filesystem), directory, base_offset, size, created_ms=0, jitter_ms=0, is_new=True)
     try:
         return segment.last_boundary()[0]
-    except (CorruptIndex, CorruptRecords):
+    except CorruptIndex, CorruptRecords:
         return None
 
 

@@ -60,7 +60,7 @@ class EarlierBatches:
         first_offset = max(self._end_offset - self._window, segment.base_offset)
         try:
             headers = [header for _, header in segment.batches(first_offset, self._end_offset)]
-        except (CorruptRecords, CorruptIndex):
+        except CorruptRecords, CorruptIndex:
             return None
         self._end_offset = min(first_offset, int(headers[0].base_offset)) if headers else first_offset
         self._window = min(2 * self._window, _WINDOW_MAX)

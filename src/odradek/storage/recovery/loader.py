@@ -419,5 +419,5 @@ def _has_readable_end(segment: Segment) -> bool:
     try:
         segment.check_indexes()
         return segment.last_boundary()[1] == segment.size
-    except (CorruptIndex, CorruptRecords):
+    except CorruptIndex, CorruptRecords:
         return False

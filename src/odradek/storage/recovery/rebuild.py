@@ -156,7 +156,7 @@ def marker_in(data: bytes, start: int) -> EndMarker | None:
         if control_type_of(record.key) not in (ControlType.ABORT, ControlType.COMMIT):
             return None
         return end_marker_of(record)
-    except (CorruptRecords, IndexError):
+    except CorruptRecords, IndexError:
         return None
 
 

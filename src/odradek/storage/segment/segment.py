@@ -447,7 +447,7 @@ class Segment:
                 return False
             behind = self._batches_from(self._indexed_position(self.offset_index.last_entry()[0]))
             return all(batch.header.max_timestamp <= latest for batch in behind)
-        except (CorruptIndex, CorruptRecords):
+        except CorruptIndex, CorruptRecords:
             return False
 
     def mark(self, suffix: str) -> list[str]:
@@ -498,7 +498,7 @@ class Segment:
                     check_record_sizes(body, record_bytes_max)
                 found = first_between(body, header, earliest, latest, first_offset)
                 return None if found is None else TimestampAt(found[0], found[1], epoch)
-            except (NotPlain, CorruptRecords):
+            except NotPlain, CorruptRecords:
                 pass
         for record in timed_records(data, 0, header, first_offset):
             if earliest <= record.timestamp <= latest and record.offset >= first_offset:

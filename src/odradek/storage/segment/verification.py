@@ -127,7 +127,7 @@ def _hides_timestamps(file: File, header: BatchHeader, progress: Progress, pause
         progress.step_bytes += max(len(body) - header.size, 0)
         survey.start(0, len(body), header.record_count, header.base_timestamp)
         survey.scan_all(body, pause)
-    except (CorruptRecords, NotPlain):
+    except CorruptRecords, NotPlain:
         # The checksum is correct, so the producer sent these bytes.
         return is_unset
     if is_unset and header.record_count <= RECORDS_LOOKED_AT_MAX:

@@ -94,7 +94,7 @@ def read_manifests(values: Mapping[str, int]) -> dict[str, Recorded]:
         if entry.startswith(MANIFEST_PREFIX):
             try:
                 manifest = msgspec.msgpack.decode(base64.b85decode(entry[_KEY_LENGTH:]), type=Manifest)
-            except (ValueError, msgspec.DecodeError):
+            except ValueError, msgspec.DecodeError:
                 continue
             found[entry[:_KEY_LENGTH]] = Recorded(generation, manifest)
     return found

@@ -67,7 +67,7 @@ def with_all_arguments(function: Callable[..., Any]) -> Callable[[Any, Any, Any]
 def _required_parameters(function: Callable[..., Any], least: int) -> int:
     try:
         parameters = inspect.signature(function).parameters.values()
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return least
     positional = [parameter for parameter in parameters if parameter.kind in _POSITIONAL]
     required = sum(parameter.default is parameter.empty for parameter in positional)

@@ -50,7 +50,7 @@ def as_changelog(
             if store.value_serde is not source.value_serde or len(context.headers) < len(record.headers):
                 data = None if value is None else encode_value(value)
             key_bytes = None if key is None else encode_key(key)
-        except (FatalError, MemoryError):
+        except FatalError, MemoryError:
             raise
         except Exception as error:
             if (unavailable := dependency_failure(error)) is not None:

@@ -148,7 +148,7 @@ class _Routes:
         try:
             async with asyncio.timeout(TIMEOUT_S):
                 self.workers = await self._instance.status()
-        except (WorkerFailed, TimeoutError):
+        except WorkerFailed, TimeoutError:
             self.workers = []
 
     async def status(self, request: Request) -> Reply:

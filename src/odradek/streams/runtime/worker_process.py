@@ -180,5 +180,5 @@ async def _receive(reader: asyncio.StreamReader) -> Any:
     """The next message, or None if the other process has gone. Only this instance's own processes hold the socket pair."""
     try:
         return pickle.loads(await reader.readexactly(int.from_bytes(await reader.readexactly(_SIZE_BYTES), "big")))
-    except (asyncio.IncompleteReadError, ConnectionError):
+    except asyncio.IncompleteReadError, ConnectionError:
         return None

@@ -101,7 +101,7 @@ def result_type(function: Callable[..., Any]) -> Any:
     holder = types.SimpleNamespace(__annotations__={"return": annotation})
     try:
         return without_none(typing.get_type_hints(holder, getattr(function, "__globals__", {}))["return"])
-    except (NameError, TypeError):
+    except NameError, TypeError:
         return None
 
 

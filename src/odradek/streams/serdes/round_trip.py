@@ -128,7 +128,7 @@ def or_tagged(decode: Callable[[bytes], Any]) -> Callable[[bytes], Any]:
     def decode_either(data: Any) -> Any:
         try:
             return decode(data)
-        except (ValueError, msgspec.DecodeError):
+        except ValueError, msgspec.DecodeError:
             if not data.startswith(MARKER):
                 raise
         return decode_tagged(data)

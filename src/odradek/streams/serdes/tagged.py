@@ -68,7 +68,7 @@ def is_plain(value: Any, depth: int = 0) -> bool:
 def has_variable_offset(zone: tzinfo | None) -> bool:
     try:
         return zone is not None and zone.utcoffset(None) is None
-    except (AttributeError, TypeError):  # A custom zone may require a date.
+    except AttributeError, TypeError:  # A custom zone may require a date.
         return True
 
 

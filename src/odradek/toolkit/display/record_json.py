@@ -59,7 +59,7 @@ def _parsed(text: str) -> Any:
         return text
     try:
         value = _STRICT.decode(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return text
     return text if text.count("[") + text.count("{") > DEPTH_MAX and _depth(text) > DEPTH_MAX else value
 

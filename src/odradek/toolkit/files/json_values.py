@@ -63,7 +63,7 @@ def _needs_lookahead(line: bytes) -> bool:
         return _is_array_of_objects(json.loads(line))
     except json.JSONDecodeError as error:
         return bool(line) and error.pos >= len(error.doc.rstrip())
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
 
 
@@ -160,7 +160,7 @@ class _Scanner:
             return False
         try:
             value, end = _DECODER.raw_decode(self._text, self._position)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             # An invalid array that fits into the window is parsed again as one value, which fails before any record is written.
             return not self._is_at_end
         return _is_array_of_objects(value) and not self._text[end:].strip()

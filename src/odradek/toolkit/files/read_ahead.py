@@ -30,7 +30,7 @@ class ReadAhead(Generic[Item]):
         self._is_left = False
         self._error: BaseException | None = None
 
-    async def __aiter__(self) -> AsyncGenerator[list[Item], None]:
+    async def __aiter__(self) -> AsyncGenerator[list[Item]]:
         """Re-raises the source's exception after yielding all items that preceded it."""
         # A thread that is blocked on a terminal must not prevent the process from exiting.
         threading.Thread(target=self._read, name="input", daemon=True).start()

@@ -102,7 +102,7 @@ def refused(status: int, data: bytes) -> ExplainedError:
     """Convert a worker's error response to a ExplainedError."""
     try:
         message = str(json.loads(data)["message"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         message = data.decode(errors="replace") or "no reason given"
     first, *rest = message.partition("\nYou can also find")[0].split("\n")
     error_class = WorkerConflict if status == HTTPStatus.CONFLICT else ExplainedError

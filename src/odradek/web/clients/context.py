@@ -164,6 +164,6 @@ def _speaks_plain_http(host: str, port: int) -> bool:
 
     try:
         HttpClient(host, port, is_tls=False, timeout_s=PROBE_S_MAX).request("GET", "/livez", None, {})
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return False
     return True

@@ -118,7 +118,7 @@ def plans_of(case, variant, functions, schemas, counts):
         text = with_failures(query_of(view), rng) if variant in ("failing", "standard") else query_of(view)
         try:
             plan = planned(text, schemas, functions)
-        except (SqlError, KeyError):
+        except SqlError, KeyError:
             # The comparison of Streams applications checks what the planner accepts.
             plan = None
         if plan is None or "RETENTION" in view.properties or not can_maintain(plan):

@@ -146,7 +146,7 @@ class Oracle:
         for number, row in enumerate(_rows(result), 1):
             try:
                 rows.append(tuple(None if text is None else parse(text) for parse, text in zip(parsers, row, strict=True)))
-            except (ValueError, ArithmeticError):
+            except ValueError, ArithmeticError:
                 lost.append(number)
         if lost:
             numbered = f"SELECT ctid, row_number() OVER () AS number FROM {name}"

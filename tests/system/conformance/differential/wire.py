@@ -48,7 +48,7 @@ class Exchange(AbstractContextManager["Exchange"]):
         self.transcript: list[str] = []
         self.settled_count = 0
 
-    def another(self) -> "Exchange":
+    def another(self) -> Exchange:
         """A second connection in the same conversation: its own order of requests, one transcript and the same names in it."""
         other = Exchange(self._bootstrap, self._script_name)
         other.notation = self.notation

@@ -165,7 +165,7 @@ async def _described_by_older(cluster: ClusterAccess, names: Sequence[str]) -> d
 async def _moves(cluster: ClusterAccess) -> dict[tuple[str, int], Move]:
     try:
         response = await cluster.request(ListPartitionReassignmentsRequest(), ListPartitionReassignmentsResponse)
-    except (Refused, UnsupportedByBroker):
+    except Refused, UnsupportedByBroker:
         # A principal that may not list reassignments can still describe topics.
         return {}
     return {

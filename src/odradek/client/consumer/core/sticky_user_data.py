@@ -35,6 +35,6 @@ def decode_previous(data: bytes | None) -> tuple[frozenset[TopicPartition], int]
             partitions += [TopicPartition(name.decode(), index) for index in struct.unpack_from(f">{count}i", data, position)]
             position += 4 * count
         generation = struct.unpack_from(">i", data, position)[0] if position < len(data) else NO_GENERATION
-    except (struct.error, UnicodeDecodeError):
+    except struct.error, UnicodeDecodeError:
         return frozenset(), NO_GENERATION
     return frozenset(partitions), generation

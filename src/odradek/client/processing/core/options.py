@@ -87,7 +87,7 @@ def check_handler(handler: object) -> None:
     try:
         # A decorator may supply further arguments of the function that it wraps.
         signature = inspect.signature(handler, follow_wrapped=False)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return
     try:
         signature.bind(None)

@@ -34,7 +34,7 @@ def _parse(text: str, unix_time_s: float) -> float | None:
 def _seconds_until(http_date: str, unix_time_s: float) -> float | None:
     try:
         date = parsedate_to_datetime(http_date)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
     if date.tzinfo is None:
         # The obsolete asctime format has no zone, and means UTC.

@@ -126,7 +126,7 @@ class WholeTable(NamedTuple):
     """
 
     builder: ChangeEvents
-    batches: Generator[Sequence[Values], None, None]
+    batches: Generator[Sequence[Values]]
     includes: Callable[[Mapping[str, Any]], bool]
 
 

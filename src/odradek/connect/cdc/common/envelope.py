@@ -236,7 +236,7 @@ class ChangeEvents:
                 return {
                     name: None if (text := values[position]) is None else read(text) for name, position, read in self._readers_by_position
                 }
-            except (ValueError, OverflowError):
+            except ValueError, OverflowError:
                 pass  # `_value` handles the column that failed
         return self._with_values({}, self._fields, values)
 
@@ -293,7 +293,7 @@ def _converted(field: EventField, column: Sequence[Any]) -> Sequence[Any]:
         if NoneType not in classes:
             return list(map(read, column))
         return [None if value is None else read(value) for value in column]
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return [None if value is None else _value_or_error(read, value) for value in column]
 
 

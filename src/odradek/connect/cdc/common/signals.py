@@ -31,7 +31,7 @@ class Signal(NamedTuple):
         """The parsed `data`. Raises InvalidSignal."""
         try:
             found = json.loads(self.data) if self.data and isinstance(self.data, str | bytes) else self.data or {}
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             found = None
         if not isinstance(found, dict):
             raise InvalidSignal("its data is not a JSON object")

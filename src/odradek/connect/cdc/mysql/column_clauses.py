@@ -62,7 +62,7 @@ def column_clause(tokens: Sequence[str]) -> ColumnClause | None:
         if not clause.is_added or (default in (None, "null") and not clause.is_required):
             return clause._replace(is_plain=True)
         return clause._replace(is_plain=True, value=_value(type_name, arguments, default))
-    except (ValueError, ArithmeticError):
+    except ValueError, ArithmeticError:
         return clause
 
 

@@ -128,7 +128,7 @@ def _default(kind: ColumnType, column: Column) -> Any:
         return column.read(EPOCH) if kind.name == "datetime" else None if kind.is_nullable else _zoned_text(EPOCH, 0)
     try:
         return None if kind.default is None else column.read(kind.default)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
 
 

@@ -36,7 +36,7 @@ def default_value(kind: ColumnType, text: str | None, extra: str, *, is_padded: 
         return None
     try:
         value = _parsed(kind, text, is_mariadb=is_mariadb)
-    except (ValueError, ArithmeticError):
+    except ValueError, ArithmeticError:
         return zero_date(kind) if kind.name in ("date", "datetime", "timestamp") else None
     if is_padded:
         return value.ljust(kind.length_max or 0, b"\0").replace(b"\0", rb"\0")

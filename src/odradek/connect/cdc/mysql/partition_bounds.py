@@ -59,7 +59,7 @@ def rows_below(expression: str, bound: str, types: dict[str, str]) -> RowRange |
             kind, high, literal = ValueKind.TIME, time_us(time.isoformat()), f"'{time}'"
         else:
             return None
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
     return RowRange(column, kind, f"t.`{column}` < {literal} OR t.`{column}` IS NULL", high=high, has_null=True)
 

@@ -324,7 +324,7 @@ class Server:
 
     def _selected(
         self, table: Table, keys: KeyRange, *, is_chunk: bool, checks_locks: bool, **options: Any
-    ) -> Generator[tuple[Definition, Sequence[Any]], None, None]:
+    ) -> Generator[tuple[Definition, Sequence[Any]]]:
         """Batches of the driver's rows, which end with the text of the key. `options` are those of the connection."""
         if not is_chunk:
             # The server may sort or filter a large table for hours before it sends a row.
@@ -373,7 +373,7 @@ class Server:
                 cursor.close()
             raise
 
-    def whole_table(self, table: Table, condition: str) -> Generator[Any, None, None]:
+    def whole_table(self, table: Table, condition: str) -> Generator[Any]:
         """The definition with the binlog position at which the rows are valid, and then batches of rows. Raises UnreadableTable."""
         name = f"{quoted(table.schema)}.{quoted(table.name)}"
         try:

@@ -140,7 +140,7 @@ class MySqlChanges(CdcSource[MySqlSettings]):
         self._records = Records(self.settings, self._selection, flavor)
         self._mode = self.settings.snapshot_mode.lower()
         self._binlog: Binlog | None = None
-        self._snapshot: Generator[ConnectRecord, None, None] | None = None
+        self._snapshot: Generator[ConnectRecord] | None = None
         self._captured_names: set[tuple[str, str]] | None = None
         self._heartbeat_s = self._statement_warning_due_s = time.monotonic()
         # A cancelled poll leaves its thread running, and `close` must wait for it.
@@ -248,7 +248,7 @@ class MySqlChanges(CdcSource[MySqlSettings]):
         self._snapshot = self._snapshot or self._snapshot_records()
         return list(islice(self._snapshot, self.settings.max_batch_size))
 
-    def _snapshot_records(self) -> Generator[ConnectRecord, None, None]:
+    def _snapshot_records(self) -> Generator[ConnectRecord]:
         """The rows past the offset. Each is held back until it is known whether it is the last."""
         reached, server = self._offset, self._server
         # Debezium's offsets name no table; its interrupted snapshot starts again.

@@ -130,7 +130,7 @@ class PostgresChunks:
         is_visible = visibility_in(snapshot)
         return WholeTable(builder, batches, lambda source: is_visible(source["txId"]))
 
-    def _whole_table(self, captured: CapturedTable, condition: str) -> Generator[Any, None, None]:
+    def _whole_table(self, captured: CapturedTable, condition: str) -> Generator[Any]:
         """The builder with the snapshot, and then batches of rows. The session ends if the application's DDL waits for it."""
         try:
             with self._replication.snapshot_connection() as connection, self._replication.lock.yielding(connection):

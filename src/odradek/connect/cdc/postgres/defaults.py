@@ -53,7 +53,7 @@ def default_value(column: TableColumn, kind: ColumnType, reader: ColumnReader) -
         return _INFINITE_MICROSECONDS[text] if reader.schema == MICRO_TIMESTAMP else None
     try:
         return reader.read(text[:1] if kind.name == "bool" else _scaled(text, kind))
-    except (ValueError, ArithmeticError):
+    except ValueError, ArithmeticError:
         return None
 
 

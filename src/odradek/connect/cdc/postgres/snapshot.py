@@ -44,7 +44,7 @@ def snapshot_batches(
     marks: SourceOffset,
     end_marks: SourceOffset,
     capture: Capture,
-) -> Generator[list[ConnectRecord], None, None]:
+) -> Generator[list[ConnectRecord]]:
     """Batches of the rows past the offset `reached`. Every offset gets `marks`, and the last one also `end_marks`."""
     connection, started = replication.connection, list(reached.get(_TABLE, ()))
     captured = [

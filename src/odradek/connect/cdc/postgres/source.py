@@ -193,7 +193,7 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         self._mode = mode = self.settings.snapshot_mode.lower()
         self._needs_snapshot = mode == "always" or (mode in ("initial", "when_needed") and (not stored or is_in_snapshot(stored)))
         self._reached: SourceOffset = {} if mode == "always" else stored
-        self._rows: Generator[list[ConnectRecord], None, None] | None = None
+        self._rows: Generator[list[ConnectRecord]] | None = None
         if self.confirm_offsets is not None:
             await self._in_thread(lambda: self._replication.lock)
             await self.confirm_offsets()

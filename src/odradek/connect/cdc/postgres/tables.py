@@ -388,7 +388,7 @@ class Tables:
 
     def rows(
         self, connection: Connection, captured: CapturedTable, layout: TableLayout, keys: KeyRange
-    ) -> Generator[list[tuple[Any, ...]], None, None]:
+    ) -> Generator[list[tuple[Any, ...]]]:
         """Batches of rows as text."""
         result = connection.execution_options(stream_results=True).exec_driver_sql(*self.range_query(captured, layout, keys, _AS_TEXT))
         for rows in result.partitions(self._settings.max_batch_size):

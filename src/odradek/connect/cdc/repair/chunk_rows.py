@@ -130,7 +130,7 @@ def _serialized(batches: BatchConversion, chunk: ColumnChunk, sample: ConnectRec
         events = RecordColumns(count, dict.fromkeys(images, RecordColumns(count, fields)), sample.value)
         try:
             serialized = batches.of_columns(sample, RecordColumns(count, keys), events, sample.value["ts_ms"])
-        except (DataError, RetriableError):
+        except DataError, RetriableError:
             return None  # the general path retries, or reports the error
         if serialized is None:
             return None

@@ -127,7 +127,7 @@ class Progress:
         offset = records[-1].source_offset or {}
         try:
             cause = await capture.in_thread(lambda: capture.snapshot_setback(offset))
-        except (RetriableError, ConnectError):
+        except RetriableError, ConnectError:
             # The polls report an unusable database.
             self._snapshot_check_due_s = time.monotonic() + FAILURE_RETRY_S
             return

@@ -41,7 +41,7 @@ async def may_have_kept_types(capture: Capture, outlet: SourceOutlet, table: Tab
                 return True
     except RetriableError:
         raise
-    except (ConnectError, DataError, UnreadableTable):
+    except ConnectError, DataError, UnreadableTable:
         return True
     return False
 

@@ -283,7 +283,7 @@ class Watch:
         def convert() -> dict[str, Constant]:
             try:
                 return constants_of(self._capture.builder(shape.table), needed)
-            except (ConnectError, UnreadableTable):
+            except ConnectError, UnreadableTable:
                 return {}
 
         try:

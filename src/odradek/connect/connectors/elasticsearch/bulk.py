@@ -169,7 +169,7 @@ class BulkRequests:
             raise ConnectError(f"the search cluster rejected the documents: HTTP status {response.status} {response.shown}")
         try:
             return _failures_in(response, positions)
-        except (ValueError, KeyError, TypeError, AttributeError):
+        except ValueError, KeyError, TypeError, AttributeError:
             raise ServerUnreachable(f"the response to a bulk request does not confirm its documents: {response.shown}") from None
 
 

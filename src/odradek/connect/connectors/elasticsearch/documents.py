@@ -178,7 +178,7 @@ class Documents:
             found = next((one.value for one in reversed(record.headers) if one.key == name), None)
             try:
                 return {"version": int(found), "version_type": "external"}  # type: ignore[arg-type]
-            except (TypeError, ValueError):
+            except TypeError, ValueError:
                 raise DataError(f"the header {name} must hold the document version, but is {found!r}") from None
         # An ID made of topic, partition and offset always has the same value, so it needs no version.
         return {} if self._is_key_ignored(record) else {"version": version_base + (record.offset or 0), "version_type": "external"}

@@ -27,7 +27,7 @@ def mappings_in(content: bytes) -> list[dict[str, Any]]:
     """The mapping of each index in a response to `GET /NAME/_mapping`. An alias can have several."""
     try:
         return [index["mappings"] for index in json.loads(content).values()]
-    except (ValueError, TypeError, KeyError, AttributeError):
+    except ValueError, TypeError, KeyError, AttributeError:
         return []
 
 

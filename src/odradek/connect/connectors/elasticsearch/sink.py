@@ -301,7 +301,7 @@ async def check_version(server: HttpServer) -> None:
         version = json.loads(response.content)["version"]
         is_open_search = version.get("distribution") == "opensearch"
         major = int(version["number"].partition(".")[0])
-    except (ValueError, KeyError, TypeError, AttributeError):
+    except ValueError, KeyError, TypeError, AttributeError:
         raise ConnectError(f"the URL does not point to a search cluster: HTTP status {response.status} {response.shown}") from None
     if major < MAJOR_MIN and not is_open_search:
         raise ConnectError(f"Elasticsearch {version['number']} is too old: this connector needs version 7 or later")

@@ -61,7 +61,7 @@ class _Target:
     due_s: float = 0.0
     null_check_due_s: float = 0.0
     # In bulk mode, the remaining batches of the current pass.
-    rest: Generator[Batch, None, None] | None = None
+    rest: Generator[Batch] | None = None
     structs: dict[tuple[tuple[str, Schema], ...], Schema] = field(default_factory=dict)
 
 
@@ -256,7 +256,7 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
             target.rest = None
         return batch or [], batch is not None
 
-    def _bulk_batches(self, target: _Target) -> Generator[Batch, None, None]:
+    def _bulk_batches(self, target: _Target) -> Generator[Batch]:
         with self._database.engine.connect() as connection:
             self._refresh(connection, target)
             result = connection.execution_options(stream_results=True).execute(target.selection.everything)

@@ -39,7 +39,7 @@ def zone_named(name: str) -> tzinfo:
         return UTC
     try:
         return ZoneInfo(name.strip())
-    except (ZoneInfoNotFoundError, ValueError, OSError):
+    except ZoneInfoNotFoundError, ValueError, OSError:
         raise SettingError(f"db.timezone={name} is not a time zone, such as Europe/Berlin") from None
 
 
@@ -57,7 +57,7 @@ def as_json(value: Any, *, has_schema: bool) -> JsonText:
         try:
             # Only the syntax matters. `int` rejects NaN, which Python's parser would accept.
             json.loads(value, parse_int=len, parse_constant=int)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             pass
         else:
             return JsonText(value)

@@ -63,7 +63,7 @@ class Follower:
             return []
         try:
             lines = self._read()
-        except (RotationInProgress, FileNotFoundError):
+        except RotationInProgress, FileNotFoundError:
             return []
         finally:
             self._close_unused()

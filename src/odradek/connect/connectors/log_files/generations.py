@@ -38,7 +38,7 @@ def generations(path: str, rotated_directory: str | None) -> list[Generation]:
     for directory in {folder, os.path.realpath(os.path.join(folder, rotated_directory or ""))}:
         try:
             names = set(os.listdir(directory))
-        except (FileNotFoundError, PermissionError):
+        except FileNotFoundError, PermissionError:
             continue  # the follower reports a rotated file that it cannot find
         for name in names:
             number = rotation_number(name, log_name)

@@ -85,7 +85,7 @@ class Archive:
             except FileNotFoundError:
                 uploads.append((stem + suffix, content, "create"))
                 continue
-            except (PermissionDeniedError, DataError, gzip.BadGzipFile):
+            except PermissionDeniedError, DataError, gzip.BadGzipFile:
                 return False
             if old[: len(new)] != new[: len(old)]:
                 return False
@@ -111,7 +111,7 @@ class Archive:
         if mode != "overwrite" and self._has_conditions and len(content) <= part_size:
             try:
                 obstore.put(self._store, path, content, mode=mode, use_multipart=False)
-            except (AlreadyExistsError, PreconditionError):
+            except AlreadyExistsError, PreconditionError:
                 return False
             except (BaseError, NotImplementedError) as error:
                 if not isinstance(error, NotImplementedError) and not _NO_CONDITIONS.search(str(error)):
@@ -130,7 +130,7 @@ class Archive:
 
         try:
             obstore.head(self._store, path)
-        except (FileNotFoundError, PermissionDeniedError):
+        except FileNotFoundError, PermissionDeniedError:
             # S3 returns status 403 for a missing object if the user may not list the bucket.
             return False
         return True

@@ -75,7 +75,7 @@ class Folders:
             if isinstance(value, datetime):
                 return milliseconds_of(value if value.tzinfo else value.replace(tzinfo=UTC))
             return int(value)
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             raise DataError(f"{self._settings.timestamp_field}={value!r} is not a timestamp") from None
 
     def _field(self, record: ConnectRecord, path: str) -> Any:

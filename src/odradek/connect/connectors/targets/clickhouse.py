@@ -120,7 +120,7 @@ class ClickHouseTarget(RowTarget):
         """The explanation of a failed statement, if the server is too old. Every version understands this query."""
         try:
             content = await self._run("SELECT version()")
-        except (ConnectError, RetriableError):
+        except ConnectError, RetriableError:
             return None
         version = _SERVER_VERSION.match(content.decode(errors="replace"))
         if version is None or (int(version[1]), int(version[2])) >= _VERSION_MIN:

@@ -77,7 +77,7 @@ class Numbers(Codec):
             require_range(values, self._limits, _OUTSIDE_YEARS)
         try:
             return struct.pack(f"<{len(values)}{self._code}", *values)
-        except (struct.error, OverflowError):
+        except struct.error, OverflowError:
             raise ValueError(f"is outside the range of {self.declaration}") from None
 
     def unpack(self, reader: Reader, count: int) -> Sequence[Any]:

@@ -172,7 +172,7 @@ class IcebergTarget(RowTarget):
         try:
             table = self._catalog().load_table(self._identifier(name))
             check_own_warehouse(table)
-        except (exceptions.NoSuchTableError, exceptions.NoSuchNamespaceError):
+        except exceptions.NoSuchTableError, exceptions.NoSuchNamespaceError:
             return None
         except CopiedWarehouse as error:
             raise ConnectError(str(error)) from error

@@ -129,7 +129,7 @@ class ArrowRows:
                 require_range(present, *_LIMITS[scalar.kind])
         try:
             return pa.array(values, self.schema.field(position).type)
-        except (pa.ArrowInvalid, OverflowError):
+        except pa.ArrowInvalid, OverflowError:
             raise ValueError("is outside the range of its type") from None
 
     def stored_form(self) -> Callable[[Row], Row]:

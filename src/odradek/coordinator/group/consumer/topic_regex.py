@@ -63,7 +63,7 @@ def _compiled(expression: str, *, is_ascii: bool) -> re2.Set:
     if is_ascii:
         try:
             return _set_of(text.encode("latin-1"), _options(is_latin1=True))
-        except (re2.error, UnicodeEncodeError):
+        except re2.error, UnicodeEncodeError:
             # The expression may contain characters outside Latin-1.
             pass
     try:

@@ -119,7 +119,7 @@ async def read_source_table(admin: AdminClient, topic: str) -> SourceTable | Non
     try:
         data = zlib.decompressobj().decompress(b85decode(text[1:]), _EXPANDED_BYTES_MAX) if text.startswith(" ") else text.encode()
         return msgspec.json.decode(data, type=SourceTable)
-    except (ValueError, zlib.error, msgspec.DecodeError):
+    except ValueError, zlib.error, msgspec.DecodeError:
         return None
 
 

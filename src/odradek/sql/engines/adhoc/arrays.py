@@ -71,7 +71,7 @@ def exact_array(values: Sequence[Any], sql_type: SqlType | None) -> pa.Array | N
             array = binary_array(filled)
         else:
             array = arrow_of(np.array(filled, np.int64 if expected is int else expected))
-    except (OverflowError, UnicodeEncodeError):
+    except OverflowError, UnicodeEncodeError:
         return None
     return _with_nulls(array, values) if NoneType in found else array
 

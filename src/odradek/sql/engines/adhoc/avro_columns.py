@@ -75,7 +75,7 @@ def column_reader(
             return None
         if isinstance(root := nodes.resolved(parsed.root, parsed.types), nodes.RecordType):
             return _Builder(parsed.types).record(root, source, row, used)
-    except (_Unsupported, SerdeError, SqlError, RecursionError):
+    except _Unsupported, SerdeError, SqlError, RecursionError:
         pass
     return None
 

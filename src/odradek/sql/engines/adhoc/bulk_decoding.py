@@ -119,7 +119,7 @@ class KeyDecoder:
             if spec.name == "KAFKA" and columns[0].type == STRING and not (spec.checks_keys and _may_have_records(keys)):
                 return {columns[0].name: keys.cast(pa.string())}
             rows = [self._read_key(key, ()) for key in byte_strings(keys)]
-        except (FormatError, pa.ArrowInvalid):
+        except FormatError, pa.ArrowInvalid:
             return None
         return {
             column.name: storage_of(column.type).array([row[index] for row in rows])

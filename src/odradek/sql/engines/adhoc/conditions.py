@@ -117,7 +117,7 @@ def _number(expression: Expression, column: ColumnRef, scope: Scope) -> Any:
         sql_type = type_of(expression, scope)
         if value is not None and uses_session_zone and sql_type in (DATE, TIMESTAMP, TIMESTAMP_US, TIMESTAMP_TZ):
             return Decimal(compile_value(Cast(expression, TIMESTAMP_TZ), scope)(())) / 1000
-    except (SqlError, ValueError):
+    except SqlError, ValueError:
         return None
     if value is None or sql_type == TIME or is_standard_only(sql_type):
         return None

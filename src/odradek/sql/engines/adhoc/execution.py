@@ -47,7 +47,7 @@ class Execution:
         ]
         self._row_counts = {use.name: 0 for use in program.uses}
 
-    def tables(self, prefix: str = "", *, reads_sources: bool = True) -> Generator[pa.Table, None, None]:
+    def tables(self, prefix: str = "", *, reads_sources: bool = True) -> Generator[pa.Table]:
         program = self._program
         loaded = [use.name for use in program.uses[self._streams_first :] if program.has_joins and reads_sources]
         job = Job(

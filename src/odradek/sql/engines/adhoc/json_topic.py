@@ -211,7 +211,7 @@ def _converted(field: JsonField, values: Sequence[Any], misfits: dict[int, str])
         except NestedMisfit as odd:
             misfits.setdefault(len(result), f"{field.name}{odd.path} is a {odd.expected}, but a record has {reprlib.repr(odd.value)[:60]}")
             result.append(odd.converted)
-        except (Misfit, RecursionError):
+        except Misfit, RecursionError:
             misfits.setdefault(len(result), f"{field.name} is a {field.shape.type} column, but a record has {reprlib.repr(one)[:60]}")
             result.append(None)
     return result

@@ -118,7 +118,7 @@ def _membership(operand: Typed, items: Collection[Any], *, is_else_unknown: bool
         return None
     try:
         members = _array([item for item in items if item is not None], operand.type)
-    except (ValueError, OverflowError, TypeError):
+    except ValueError, OverflowError, TypeError:
         return None
     unknown = pa.nulls(1, pa.bool_())[0]
 

@@ -108,7 +108,7 @@ class BulkEvents:
         decoder = self._decoders[ids]
         try:
             return None if decoder is None else self._changes(records, decoder, tag_number)
-        except (Irregular, pa.ArrowInvalid):
+        except Irregular, pa.ArrowInvalid:
             return None
 
     def _changes(self, records: pa.RecordBatch, decoder: _Decoder, tag_number: Callable[[str], int]) -> pa.RecordBatch:
@@ -168,7 +168,7 @@ class BulkEvents:
         try:
             key_type, read_key = self._open(key_id, True)
             event_type, read_event = self._open(value_id, _EVENT_FIELDS)
-        except (Irregular, TypeTooLarge):
+        except Irregular, TypeTooLarge:
             return None
         key_names = tuple(field.name for field in key_type.fields)
         declared = [column.name for column in self._layout.source.schema.keys]

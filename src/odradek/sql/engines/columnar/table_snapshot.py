@@ -136,7 +136,7 @@ class TableSnapshot:
         """Whether a query of all columns would report anything."""
         try:
             self.report(self.layout.names, self.offsets, formats, Run(rejects_faults=True))
-        except (IncompleteResult, IncompleteChange):
+        except IncompleteResult, IncompleteChange:
             return True
         return self.progress.unreadable_from is not None
 

@@ -76,7 +76,7 @@ class ViewCopy:
             batches = None
             try:
                 batches = await self._catch_up(self._columns)
-            except (NoSpace, UnstorableValue, StoreError):
+            except NoSpace, UnstorableValue, StoreError:
                 self._retry_s = self._now_s() + _RETRY_S
             finally:
                 # The copy may lack changes that the follower has handed over.

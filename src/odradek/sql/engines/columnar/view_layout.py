@@ -109,7 +109,7 @@ def _stored(storage: Storage, values: Sequence[Any]) -> tuple[pa.Array, list[int
     """Return the array, and the numbers of the values that it has in another form or as NULL."""
     try:
         array = storage.array(values)
-    except (SqlError, ArithmeticError):
+    except SqlError, ArithmeticError:
         array = storage.array([value if _is_storable(storage, value) else None for value in values])
     else:
         if storage.is_plain and storage.name in _EXACT_STORAGES:
@@ -123,6 +123,6 @@ def _stored(storage: Storage, values: Sequence[Any]) -> tuple[pa.Array, list[int
 def _is_storable(storage: Storage, value: Any) -> bool:
     try:
         storage.array([value])
-    except (SqlError, ArithmeticError):
+    except SqlError, ArithmeticError:
         return False
     return True

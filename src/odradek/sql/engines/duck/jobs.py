@@ -114,7 +114,7 @@ class _Worker:
             while not wait([self._connection], _CHECK_INTERVAL_S):
                 check()
             return receive(self._connection)
-        except (EOFError, OSError):
+        except EOFError, OSError:
             self.close()
             hint = "The machine may have run out of memory. Other queries are not affected."
             raise JobFailed(f"The query's DuckDB process ended with status {self.process.poll()}.", hint=hint) from None

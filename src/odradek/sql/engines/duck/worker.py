@@ -279,7 +279,7 @@ def main(descriptor: str, spill_folder: str) -> None:
             except Exception as error:
                 outcome = "out of memory" if isinstance(error, MemoryError) else "end", str(error)
             send(connection, outcome)
-    except (EOFError, OSError):
+    except EOFError, OSError:
         shutil.rmtree(spill_folder, ignore_errors=True)
 
 

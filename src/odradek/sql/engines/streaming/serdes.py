@@ -122,7 +122,7 @@ class StateSerde(Serde[Row]):
         def encode_row(row: Row) -> bytes:
             try:
                 return encode(struct(*row))
-            except (UnicodeEncodeError, OverflowError):
+            except UnicodeEncodeError, OverflowError:
                 return encode(struct(*map(_encodable, row)))
 
         return encode_row

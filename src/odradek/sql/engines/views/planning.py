@@ -64,7 +64,7 @@ def released_plan_fault(query: ast.Query, sources: Callable[[ast.SourceRef], Vie
         Binder(sources, functions, is_three_valued=True, observe=lambda *use: faults.append(released_fault(*use))).bind(query)
     except UnknownLabel as error:
         faults.append(f"its source would reject its query with {error.message}")
-    except (SqlError, RecursionError):
+    except SqlError, RecursionError:
         # The plan runs without the binder, which need not accept its query any more.
         pass
     return next(filter(None, faults), None)

@@ -139,7 +139,7 @@ def coerce_value(value: Any, source: SqlType | None, target: SqlType) -> Any:
             converted = caster(source, target)(value)
             if not isinstance(target, DecimalType) or converted == value:
                 return converted
-    except (ValueError, ArithmeticError, CoercionError):
+    except ValueError, ArithmeticError, CoercionError:
         pass
     raise CoercionError(value, source, target)
 

@@ -150,7 +150,7 @@ def folded(sql_type: SqlType | None, function: Callable[..., Any], *arguments: T
     if len(values) == len(arguments):
         try:
             return Constant(sql_type, function(*values) if accepts_null or None not in values else None)
-        except (ValueError, ArithmeticError):
+        except ValueError, ArithmeticError:
             pass
     return call(sql_type, function, *arguments, accepts_null=accepts_null)
 

@@ -295,7 +295,7 @@ def _guarded(convert: Callable[..., Any], fail: Callable[[Exception], Exception]
     def guarded(value: Any, headers: Sequence[Header] = ()) -> Any:
         try:
             return convert(value, headers) if takes_headers else convert(value)
-        except (RegistryError, ImportError, MemoryError, OSError):
+        except RegistryError, ImportError, MemoryError, OSError:
             raise
         except struct.error as error:
             raise fail(ValueError(f"the data does not have the size or range of its type ({error})")) from error

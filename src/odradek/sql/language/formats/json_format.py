@@ -138,7 +138,7 @@ def json_reader(
         nonlocal decode, to_row
         try:
             return to_row(decode(data))
-        except (ValueError, msgspec.DecodeError, ArithmeticError, RecursionError):
+        except ValueError, msgspec.DecodeError, ArithmeticError, RecursionError:
             pass
         try:
             return reader.read_slowly(data)
@@ -167,7 +167,7 @@ def bare_json_reader(sql_type: SqlType, truncates: bool) -> Callable[[bytes], Ro
     def read_typed(data: bytes) -> Row | None:
         try:
             return None if (value := decode(data)) is None else (value,)
-        except (ValueError, msgspec.DecodeError):
+        except ValueError, msgspec.DecodeError:
             return read(data)
 
     return read_typed

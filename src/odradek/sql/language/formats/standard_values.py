@@ -57,7 +57,7 @@ def _raising_value_error(convert: Callable[[Any], Any]) -> Callable[[Any], Any]:
     def checked(value: Any) -> Any:
         try:
             return convert(value)
-        except (ValueError, ArithmeticError):
+        except ValueError, ArithmeticError:
             # The original message quotes the value, which may be sensitive.
             raise DataError("the value is invalid or out of range for its type", sqlstate=OUT_OF_RANGE) from None
 

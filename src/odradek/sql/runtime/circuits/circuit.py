@@ -325,7 +325,7 @@ class Circuit:
         try:
             positions = {TopicPartition(topic, number): LogPosition.parse(offset, text) for topic, number, offset, text in histories}
             results = self._services.blocking(self.follower.topics.check(positions)) if positions else {}
-        except (OdradekError, TimeoutError):
+        except OdradekError, TimeoutError:
             return False
         return all(isinstance(results.get(partition), LogPosition) for partition in positions)
 

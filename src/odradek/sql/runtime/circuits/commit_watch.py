@@ -50,7 +50,7 @@ async def _watch(services: Services, topic: str, tables: Callable[[], Collection
             read = reader_of(next(iter(read_tables)).value_format.name)
             values = (read(record.value or b"", record.headers)[1] for record in records)
             return any(value["status"] != "BEGIN" and not collections.isdisjoint(event_counts(value)) for value in values)
-        except (OdradekError, AttributeError, KeyError, TypeError, ValueError):
+        except OdradekError, AttributeError, KeyError, TypeError, ValueError:
             return True
 
     async with services.cluster.new_consumer(extra=_READING) as consumer:

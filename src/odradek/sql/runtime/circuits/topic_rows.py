@@ -51,7 +51,7 @@ def record_pages(
 
 async def _read(
     cluster: Cluster, starts: Mapping[TopicPartition, int], ends: Mapping[TopicPartition, int]
-) -> AsyncGenerator[list[ConsumerRecord], None]:
+) -> AsyncGenerator[list[ConsumerRecord]]:
     async with cluster.new_consumer(extra=_READING) as consumer:
         consumer.track_history()
         await consumer.assign(ends)

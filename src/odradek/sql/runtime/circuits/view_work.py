@@ -172,7 +172,7 @@ class ViewWork:
                 writer.apply_parts(result.parts, now_ms)
             else:
                 writer.replace(self.cancellation.paced(result.batches), now_ms)
-        except (ResultMismatch, OverBudget):
+        except ResultMismatch, OverBudget:
             return False
         return True
 

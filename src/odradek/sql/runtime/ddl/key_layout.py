@@ -195,7 +195,7 @@ def _found_keys(topic: str, keys: Sequence[Column], likely_format: str, samples:
             return _registered_keys(topic, facts)
     try:
         documents = list(map(decode_json, samples))
-    except (ValueError, msgspec.DecodeError, ArithmeticError, RecursionError):
+    except ValueError, msgspec.DecodeError, ArithmeticError, RecursionError:
         return None
     return _json_keys(documents, keys) if documents else None
 

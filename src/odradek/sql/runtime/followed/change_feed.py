@@ -94,7 +94,7 @@ class ChangeFeed:
         # What the first version has to include. None after that version.
         self._floor: Offsets | None = {}
 
-    async def changes(self) -> AsyncGenerator[Changes, None]:
+    async def changes(self) -> AsyncGenerator[Changes]:
         """It outlasts an outage of the brokers or the registry. Raises SqlError, and HistoryLost if the reader needs a new feed."""
         with self._follower.sharing_fetches(self._keep):
             next_version = self._inspected_version
@@ -193,7 +193,7 @@ class ChangeFeed:
                     yield records
                 self.offsets[partition] = next_offset_of(read)
 
-    async def latest_records(self, version: Version) -> AsyncGenerator[list[ConsumerRecord], None]:
+    async def latest_records(self, version: Version) -> AsyncGenerator[list[ConsumerRecord]]:
         """Skip the history of the tables that exceed the limit. If this fails, the caller can read all records after `offsets`."""
         ends = self._ends(version)
         starts = await self._follower.topics.starts(self._topics)

@@ -216,7 +216,7 @@ class TableSet:
             ranges[partition] = range(position.offset - 1, wanted[partition].stop)
         try:
             fetched = await self._topics.fetch(ranges)
-        except (BrokerError, CorruptRecords):
+        except BrokerError, CorruptRecords:
             return None
         reads = []
         for read in fetched:

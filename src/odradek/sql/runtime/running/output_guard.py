@@ -192,7 +192,7 @@ class OutputGuard:
                 try:
                     if await self._try_to_clear():
                         break
-                except (OdradekError, TimeoutError):
+                except OdradekError, TimeoutError:
                     # The view's own tasks report an outage of Kafka.
                     pass
                 await asyncio.sleep(delay_s)

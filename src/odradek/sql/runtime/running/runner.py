@@ -296,7 +296,7 @@ class QueryRunner(Runner):
         try:
             records = [record async for record in newest_records(cluster.admin, [change.source.topic], cluster.timeout_s)]
             return await asyncio.to_thread(last_use_of_key_ms, change.source, formats, records)
-        except (OdradekError, OSError):
+        except OdradekError, OSError:
             return -1
 
     async def update_warnings(self) -> None:

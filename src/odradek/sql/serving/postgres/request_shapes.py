@@ -47,7 +47,7 @@ def split_request(data: bytes) -> Request | None:
             return Request((b"Q", *parts[::2]), parts[1::2], text)
         if data[0] == _PARSE and end > _HEADER_BYTES and not data[_HEADER_BYTES] and data[end] == _BIND:
             return _split_parse(data[_HEADER_BYTES + 1 : end], data[end:])
-    except (IndexError, ValueError, struct.error):
+    except IndexError, ValueError, struct.error:
         pass
     return None
 

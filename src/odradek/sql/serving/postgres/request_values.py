@@ -55,7 +55,7 @@ class ValueMap:
         try:
             for position, read, index in self._variables:
                 literals[index] = read(values[position])
-        except (ValueError, PostgresError):
+        except ValueError, PostgresError:
             return None
         for index in self.clock_indexes:
             literals[index] = now_us
@@ -91,7 +91,7 @@ def _variable_indexes(value: RequestValue, by_place: dict[_Place, list[Literal]]
     """Return none unless the value is a variable in each of its places."""
     try:
         expected = value.read(value.data)
-    except (ValueError, PostgresError):
+    except ValueError, PostgresError:
         return []
     indexes = []
     for place in value.places:

@@ -214,7 +214,7 @@ class ReusedPlans:
         shape = self._shapes.pop(request.shape, None) or _Shape()
         try:
             plan = self._new_plan(request)
-        except (SqlError, PostgresError, ValueError):
+        except SqlError, PostgresError, ValueError:
             plan = None
         if plan is not None:
             shape.plans = [plan, *shape.plans][:VARIANTS_MAX]

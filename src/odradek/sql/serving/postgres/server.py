@@ -145,7 +145,7 @@ class _Server:
             error.is_fatal = True
             if channel is not None:
                 channel.send(error.encoded())
-        except (OSError, EOFError):
+        except OSError, EOFError:
             log.debug("PostgreSQL client disconnected", extra={"client": host})
         except Exception:
             log.exception("PostgreSQL connection failed unexpectedly")

@@ -230,7 +230,7 @@ def _zone_name(given: str) -> str:
             offset = timestamps.offset_text(east)
             given = f"<{offset}>{'+' if east < 0 else '-'}{offset[1:]}"
         return str(zone_named(given))
-    except (ValueError, ArithmeticError):
+    except ValueError, ArithmeticError:
         raise PostgresError(
             INVALID_VALUE, f'invalid value for parameter "TimeZone": "{given}"', hint="Use a name such as Europe/Berlin."
         ) from None

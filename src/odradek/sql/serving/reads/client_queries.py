@@ -271,7 +271,7 @@ class ClientQueries:
             if tables is None:
                 return None
             result = run_at_hand(plan.rows, literals, arguments, tables)
-        except (NotSmall, SqlError, StoreError):
+        except NotSmall, SqlError, StoreError:
             return None
         if self._has_rate_limit and self._rate.wait_s("", self._services.loop.time()):
             return None

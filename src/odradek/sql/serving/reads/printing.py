@@ -44,7 +44,7 @@ async def print_topic(services: Services, permissions: Permissions, statement: P
     return rows
 
 
-async def _lines(services: Services, permissions: Permissions, statement: Print) -> AsyncGenerator[list[Row], None]:
+async def _lines(services: Services, permissions: Permissions, statement: Print) -> AsyncGenerator[list[Row]]:
     keys, values = (_Guesser(permissions.formats, statement.topic, is_key) for is_key in (True, False))
 
     def formatted(records: list[ConsumerRecord]) -> list[Row]:

@@ -260,7 +260,7 @@ class PushQuery:
                 ends = None
         return _Input(consumer, partitions, ends, local)
 
-    async def _run(self) -> AsyncGenerator[list[Row], None]:
+    async def _run(self) -> AsyncGenerator[list[Row]]:
         left, clock = self.plan.limit, asyncio.get_running_loop().time
         with as_sql_errors():
             async with AsyncExitStack() as stack:

@@ -144,7 +144,7 @@ class _RunningQuery:
         self._thread = ThreadPoolExecutor(1, "odradek sql query")
         self._topic_sources: dict[str, TopicSource] = {}
         self._progress_due_s = self._loop.time() + PROGRESS_INTERVAL_S
-        self._tables: Generator[pa.Table, None, None] = (one for one in list[pa.Table]())
+        self._tables: Generator[pa.Table] = (one for one in list[pa.Table]())
         self._held: deque[pa.Table] = deque()
         self._error: Exception | None = None
         self._plan_count = 0
@@ -250,7 +250,7 @@ class _RunningQuery:
             table = table.slice(0, BATCH_ROWS)
         return [table] if self._is_arrow else rows_of(table, [column.type for column in columns])
 
-    async def batches(self, warnings: list[str]) -> AsyncGenerator[Batch, None]:
+    async def batches(self, warnings: list[str]) -> AsyncGenerator[Batch]:
         while (batch := await self.in_thread(self._next_batch)) is not None:
             if batch:
                 yield batch

@@ -240,9 +240,7 @@ def _arguments_of(select: tree.Select, shape: Shape, functions: Functions) -> Ar
     return arguments
 
 
-async def _limited(
-    results: AsyncIterator[list[Row] | pa.Table], limit: int | None, evaluation: _Evaluation
-) -> AsyncGenerator[list[Row], None]:
+async def _limited(results: AsyncIterator[list[Row] | pa.Table], limit: int | None, evaluation: _Evaluation) -> AsyncGenerator[list[Row]]:
     async for result in results:
         rows = result[:limit]
         yield rows if isinstance(rows, list) else [rows]

@@ -176,7 +176,7 @@ class Application:
             try:
                 async with asyncio.timeout(services.cluster.timeout_s):
                     await services.commands.wait_for_command(number)
-            except (ClientError, TimeoutError):
+            except ClientError, TimeoutError:
                 message = f"Timed out while waiting for a previous command to execute. command sequence number: {number}"
                 raise refusal(COMMAND_TIMEOUT, message) from None
         return session

@@ -53,7 +53,7 @@ class Exchange:
         try:
             async with asyncio.timeout(self._stall_s):
                 await self._send(message)
-        except (TimeoutError, OSError):
+        except TimeoutError, OSError:
             raise Disconnected from None
 
     async def chunks(self) -> AsyncIterator[bytes]:

@@ -109,7 +109,7 @@ def _encoder(source: Source, environment: Environment) -> Callable[[bytes], Inse
     def to_record(line: bytes) -> InsertRecord:
         try:
             given = decode(line).items()
-        except (msgspec.DecodeError, AttributeError, RecursionError, UnicodeError):
+        except msgspec.DecodeError, AttributeError, RecursionError, UnicodeError:
             raise SqlError("Invalid JSON in inserts stream") from None
         row = {}
         for key, value in given:
@@ -119,7 +119,7 @@ def _encoder(source: Source, environment: Environment) -> Callable[[bytes], Inse
             sql_type, convert = columns[name]
             try:
                 row[name] = convert(value)
-            except (ValueError, TypeError, ArithmeticError):
+            except ValueError, TypeError, ArithmeticError:
                 raise SqlError(f"Can't coerce a field of type {type(value).__name__} ({value}) into type {sql_type}") from None
         if missing := [one.name for one in source.schema.keys if one.name not in row]:
             raise SqlError(f"Key field must be specified: {missing[0]}")

@@ -264,7 +264,7 @@ class Transaction:
             async with asyncio.timeout(_VISIBLE_S_MAX), self._cluster.new_consumer(extra={"isolation.level": "read_committed"}) as consumer:
                 while any(stable < ends[one] for one, stable in (await consumer.offsets_at(LATEST_TIMESTAMP, ends)).items()):
                     await asyncio.sleep(_POLL_S)
-        except (TimeoutError, ClientError):
+        except TimeoutError, ClientError:
             return ["The rows are committed, but queries may not see them until the other open transactions on their topic end."]
         return []
 

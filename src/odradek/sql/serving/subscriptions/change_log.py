@@ -156,7 +156,7 @@ class ChangeLog:
             return None
         return start if checksum % CHECKSUM_MODULUS == start.checksum else None
 
-    async def pages(self, start: Point | None, end: Point) -> AsyncGenerator[Page, None]:
+    async def pages(self, start: Point | None, end: Point) -> AsyncGenerator[Page]:
         """Yield each key's net change between two points, or without `start` the rows of `end`. Raises PointExpired."""
         starts = (0,) * len(end.offsets) if start is None else start.offsets
         changed = [partition for partition, offset in enumerate(starts) if offset < end.offsets[partition]]

@@ -238,7 +238,7 @@ class Subscriber:
             await self._events.batch(pages, position, warnings, is_snapshot=start is None, skips_empty=skips_empty)
         self._position, self._sent_warnings = position, warnings
 
-    async def _authorized_pages(self, reader: SharedReader, start: Point | None, end: Point) -> AsyncGenerator[Page, None]:
+    async def _authorized_pages(self, reader: SharedReader, start: Point | None, end: Point) -> AsyncGenerator[Page]:
         assert reader.log is not None
         try:
             async with aclosing(reader.log.pages(start, end)) as pages:

@@ -71,5 +71,5 @@ def _read(directory: Path) -> dict[str, str]:
     """A file that a crash has left incomplete counts as missing."""
     try:
         return dict(json.loads((directory / _FILE).read_bytes()))
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         return {}

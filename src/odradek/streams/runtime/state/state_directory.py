@@ -78,7 +78,7 @@ def try_lock(path: Path, mode: int = 0o700) -> LockedDirectory | None:
                 if (path / _CLEARING_FILE).exists():
                     locked.clear()
                 return locked
-        except (BlockingIOError, FileNotFoundError):
+        except BlockingIOError, FileNotFoundError:
             pass
         locked.release()
     return None

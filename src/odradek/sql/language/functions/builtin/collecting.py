@@ -67,7 +67,7 @@ def _configured_limit(site: CallSite, name: str, default: int = -1) -> int:
     setting = f"ksql.functions.{name}.limit"
     try:
         limit = int(site.settings.get(setting, default))
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise SqlError(f"Invalid value {site.settings[setting]} for configuration {setting}: Not a number of type INT") from None
     return limit if limit >= 0 else ELEMENTS_MAX + 1
 

@@ -39,7 +39,7 @@ def _parse(text: str) -> Any:
         value, end = _DECODER.raw_decode(stripped)
         if end == len(stripped) or isinstance(value, (dict, list, str)) or stripped[end].isspace():
             return value
-    except (ValueError, ArithmeticError, RecursionError):
+    except ValueError, ArithmeticError, RecursionError:
         pass
     raise ValueError(f"Invalid JSON format:{text[:100]}")
 

@@ -207,7 +207,7 @@ def _power(base: float, exponent: float) -> float:
     """Raises a number to a power."""
     try:
         return math.pow(base, exponent)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         if base < 0 and exponent % 1:
             return math.nan
         return math.copysign(math.inf, base) if exponent % 2 == 1 else math.inf

@@ -228,7 +228,7 @@ class CatalogFunctions:
                 raise unsupported(f"the arguments of {name} exceed {ARGUMENT_LENGTH_MAX:,} characters")
             try:
                 return storage_of(result).array([None if row[0] is None else function(*row) for row in rows])
-            except (TypeError, ValueError, LookupError):
+            except TypeError, ValueError, LookupError:
                 raise unsupported(f"invalid arguments of {name}") from None
 
         self.callbacks.append(

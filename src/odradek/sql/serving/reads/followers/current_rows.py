@@ -62,7 +62,7 @@ class CurrentRows:
             follower = services.followers.of_table(table, services.state.catalog)
             async with asyncio.timeout(_VERSION_WAIT_S):
                 found = await follower.version_with({table.name: None}, age_ms_max=math.inf, timeout_s=_VERSION_WAIT_S)
-        except (NoVersion, OdradekError, TimeoutError):
+        except NoVersion, OdradekError, TimeoutError:
             return None
         if services.state.catalog.sources.get(table.name) != table:
             return None
@@ -104,7 +104,7 @@ class CurrentRows:
             return rows
         try:
             table = await self._tables.local(view)
-        except (OdradekError, TimeoutError):
+        except OdradekError, TimeoutError:
             return None
         if table is None or table.instance.settings.application_id != wanted.application_id or not table.partitions():
             return None

@@ -83,7 +83,7 @@ class Follower:
         await anext(self._batches)
         return self.rows
 
-    async def _limited(self, left: int | None) -> AsyncGenerator[list[Row], None]:
+    async def _limited(self, left: int | None) -> AsyncGenerator[list[Row]]:
         with as_sql_errors(), self._followed.storage(self._settings[PUSH_STATE_BYTES]):
             async with aclosing(self._changes()) as batches:
                 async for rows in batches:
@@ -93,7 +93,7 @@ class Follower:
                         return
                     await asyncio.sleep(0)
 
-    async def _changes(self) -> AsyncGenerator[list[Row], None]:
+    async def _changes(self) -> AsyncGenerator[list[Row]]:
         cluster, settings = self._services.cluster, self._settings
         partitions = await cluster.existing_partitions([self._source.topic], self._permissions.sees_topic)
         self.rows.report(await cluster.table_findings([self._source], partitions))
@@ -147,7 +147,7 @@ class Follower:
         published = await self._current_rows.of_view(self._source, partitions, HISTORY_FOR_SNAPSHOT)
         return published if published is not None and await become_stable(self._services, partitions, published.floor) else None
 
-    async def _apply_latest_records(self, feed: ChangeFeed, version: Version) -> AsyncGenerator[None, None]:
+    async def _apply_latest_records(self, feed: ChangeFeed, version: Version) -> AsyncGenerator[None]:
         """Unlike the feed, the consumer outlasts an outage of the brokers, so it reads whatever is left."""
         with suppress(ClientError, TimeoutError):
             async with aclosing(feed.latest_records(version)) as pages:

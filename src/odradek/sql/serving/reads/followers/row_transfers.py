@@ -104,7 +104,7 @@ class RowTransfers:
     async def _find(self, wanted: WantedRows) -> PublishedRows | None:
         try:
             return await self._local_rows(wanted)
-        except (OdradekError, TimeoutError):
+        except OdradekError, TimeoutError:
             return None
 
     def _end(self, transfer_id: str) -> None:

@@ -50,7 +50,7 @@ async def stored_rows(
         return None
     try:
         records = await _current_records(services, table, view, sum(starts), len(partitions), limit)
-    except (OdradekError, TimeoutError):
+    except OdradekError, TimeoutError:
         # The topic has the same rows.
         return None
     if records is None or any(count > starts[partition] for partition, count in records.counts.items()):
