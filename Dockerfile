@@ -1,5 +1,5 @@
 # Builds the image with `docker build -t odradek .`; see docs/deployment.md.
-ARG PYTHON_VERSION=3.11
+ARG PYTHON_VERSION=3.14
 
 # This stage has the C compiler that mypyc needs.
 FROM python:${PYTHON_VERSION}-bookworm AS build

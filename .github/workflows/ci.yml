@@ -21,7 +21,7 @@ jobs:
     timeout-minutes: 90
     # .ci/run installs Debian 12's servers. The tests mount a small file system and create network namespaces.
     container:
-      image: python:3.11-bookworm
+      image: python:3.14-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5
@@ -39,11 +39,11 @@ jobs:
           java-version: "25"
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache: false
       - uses: actions/setup-node@v5
         with:
-          node-version: "20"
+          node-version: "26"
       - uses: mamba-org/setup-micromamba@v2
       - run: bash .ci/run
       - uses: actions/upload-artifact@v4

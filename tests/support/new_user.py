@@ -84,7 +84,7 @@ def new_checkout(folder, **variables):
         pytest.skip("there is no python3.15 or python3.14 on the path")
     if shutil.which("cc") is None:
         pytest.skip("there is no C compiler")
-    for name in ("Makefile", "setup.py", "pyproject.toml", "constraints.txt", "README.md", "LICENSE"):
+    for name in ("Makefile", ".python-version", "setup.py", "pyproject.toml", "constraints.txt", "README.md", "LICENSE"):
         shutil.copy(PROJECT / name, folder)
     built = shutil.ignore_patterns("*.so", "__pycache__", "*.egg-info", "compilation.txt")
     for name in ("src", "tools"):
