@@ -8,7 +8,7 @@ An application formats the libraries' records with its own `logging` set-up, whi
 to the message text.
 
 Levels use Kafka's names, because `kafka-configs --entity-type broker-loggers` reads and sets them at run time. Loggers are named after
-modules (`odradek.broker.server`). Only `cli` calls `configure`; all other code uses `logging`.
+their module or their package (`odradek.client`). Only `cli` calls `configure`; all other code uses `logging`.
 """
 
 from __future__ import annotations

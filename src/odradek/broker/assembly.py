@@ -98,7 +98,7 @@ if TYPE_CHECKING:
     from odradek.broker.tiering.tiered_storage import TieredStorage
     from odradek.storage.tiered.store import SegmentStore
 
-log = logging.getLogger("odradek.broker.assembly")
+log = logging.getLogger(__name__)
 
 
 @final

@@ -22,7 +22,7 @@ from odradek.base.errors import NodeMustEnd
 from odradek.base.quick_dataclass import dataclass
 from odradek.storage.errors import is_shortage
 
-log = logging.getLogger("odradek.broker.background")
+log = logging.getLogger(__name__)
 
 # The delay before a restart. A task that keeps failing logs at most one traceback per second.
 PAUSE_S: Final = 1.0

@@ -48,7 +48,7 @@ from odradek.protocol import api_keys, apis
 from odradek.protocol.headers import decode_request_header
 from odradek.protocol.message import Message
 
-log = logging.getLogger("odradek.broker.dispatch")
+log = logging.getLogger(__name__)
 request_log = logging.getLogger("odradek.request")
 
 # The smallest request header: key, version, correlation id, and the length of a null client id.

@@ -26,7 +26,7 @@ from odradek.storage.files.closing import LargeFileCloser
 from odradek.storage.files.descriptors import DescriptorReserve, raise_descriptor_limit
 from odradek.storage.files.filesystem import RealFileSystem, SystemCalls
 
-log = logging.getLogger("odradek.broker.main")
+log = logging.getLogger(__name__)
 
 # SIGHUP is sent when the terminal is closed.
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)

@@ -44,7 +44,7 @@ from odradek.net.turn import Turn
 from odradek.net.unsent_responses import UnsentResponses
 from odradek.security.quotas import AddressRates
 
-log = logging.getLogger("odradek.broker.server")
+log = logging.getLogger(__name__)
 
 # One address may use at most a quarter of the file descriptors, half of which are reserved for files.
 ADDRESS_PART = 4

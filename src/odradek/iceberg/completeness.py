@@ -11,7 +11,7 @@ from odradek.client.admin.admin_client import AdminClient
 from odradek.services.core.completeness import Cause, ReadProgress
 from odradek.services.upstream.completeness import TableTopic
 
-log = logging.getLogger("odradek.tables.keeping")
+log = logging.getLogger(__name__)
 
 WARNING_PROPERTY: Final = "odradek.warning."
 # The warnings of a table that has missed rows or deletes.

@@ -41,7 +41,7 @@ from odradek.values.model import ANY, CONNECT_NAMES, Type, TypeTooLarge
 from odradek.values.text import COLUMNS, renderer
 from odradek.values.typed_text import marked_type
 
-log = logging.getLogger("odradek.tables.keeping")
+log = logging.getLogger(__name__)
 
 READERS_MAX: Final = 1_000
 KEY: Final = "key"

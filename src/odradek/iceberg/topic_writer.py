@@ -42,7 +42,7 @@ from odradek.tables.log_position import LogPosition
 from odradek.tables.maintenance import Maintenance
 from odradek.tables.record_columns import KEY_ID
 
-log = logging.getLogger("odradek.tables.keeping")
+log = logging.getLogger(__name__)
 
 Result = TypeVar("Result")
 

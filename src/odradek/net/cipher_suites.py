@@ -13,7 +13,7 @@ from typing import Final
 
 from odradek.base.errors import SettingError
 
-log = logging.getLogger("odradek.broker.tls")
+log = logging.getLogger(__name__)
 
 # TLS 1.3 suite names have no key exchange part.
 _EXCHANGE_END: Final = "_WITH_"

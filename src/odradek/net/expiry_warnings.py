@@ -8,7 +8,7 @@ from typing import final
 
 from odradek.security.certificate_expiry import DAY_MS, CertificateExpiry
 
-log = logging.getLogger("odradek.net.tls")
+log = logging.getLogger(__name__)
 _EXPIRY_HELP = "replace it, or remove an unused CA from the truststore"
 
 

@@ -22,7 +22,7 @@ from odradek.net.cipher_suites import forward_secret_suites
 from odradek.net.expiry_warnings import ExpiryWarnings
 from odradek.security.certificate_expiry import CertificateExpiry, expiries_in
 
-log = logging.getLogger("odradek.net.tls")
+log = logging.getLogger(__name__)
 
 FilePath = str | os.PathLike[str]
 ReadExpiries = Callable[[], list[CertificateExpiry]]

@@ -36,7 +36,7 @@ def test_log_warns_once_when_a_client_brings_a_deleted_topic_back(caplog: pytest
     creation = AutoTopicCreation(node.settings, node.metadata, Controller(node))
     node.metadata.add(creation)
 
-    with caplog.at_level(logging.INFO, "odradek.broker.auto_topic_creation"):
+    with caplog.at_level(logging.INFO, "odradek.broker.cluster_view.auto_topic_creation"):
         for _ in range(2):
             asyncio.run(creation.create(["orders"], node.context(METADATA, 12)))
             node.delete_topic(node.image.topics.by_name["orders"].id)

@@ -155,7 +155,7 @@ def topics_of(client: WireClient) -> set[str | None]:
 
 def test_log_says_whose_request_made_a_topic_and_warns_where_it_had_been_deleted(caplog: pytest.LogCaptureFixture) -> None:
     """A producer that knew the topic refreshes its metadata: the topic is there again, and somebody will ask why."""
-    caplog.set_level(logging.INFO, "odradek.broker.auto_topic_creation")
+    caplog.set_level(logging.INFO, "odradek.broker.cluster_view.auto_topic_creation")
     refresh = MetadataRequest(topics=[MetadataRequestTopic(name="orders")], allow_auto_topic_creation=True)
     with NodeInProcess(SETTINGS) as node:
         client = node.client()
@@ -165,7 +165,7 @@ def test_log_says_whose_request_made_a_topic_and_warns_where_it_had_been_deleted
             client.request(DeleteTopicsRequest(topics=[DeleteTopicState(name="orders")], timeout_ms=10_000), DeleteTopicsResponse, 6)
         client.close()
 
-    logged = [record for record in caplog.records if record.name == "odradek.broker.auto_topic_creation"]
+    logged = [record for record in caplog.records if record.name == "odradek.broker.cluster_view.auto_topic_creation"]
     assert [record.levelno for record in logged] == [logging.INFO, logging.WARNING, logging.WARNING]
     assert {(record.__dict__["topic"], record.__dict__["client_id"], record.__dict__["client_host"]) for record in logged} == {
         ("orders", "wire-client", "127.0.0.1")

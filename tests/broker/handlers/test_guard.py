@@ -65,7 +65,7 @@ def test_client_behind_an_envelope_may_do_no_more_than_if_it_came_itself() -> No
 
 
 def test_envelope_of_a_stranger_is_not_opened_and_the_log_says_who_it_was(caplog: pytest.LogCaptureFixture) -> None:
-    with caplog.at_level(logging.WARNING, "odradek.broker.guard"):
+    with caplog.at_level(logging.WARNING, "odradek.broker.handlers.guard"):
         responses = [forwarded("User:mallory", NODE) for _ in range(2)]
 
     assert [it.error_code for it in responses] == [ErrorCode.CLUSTER_AUTHORIZATION_FAILED] * 2

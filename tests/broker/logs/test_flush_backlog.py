@@ -157,7 +157,7 @@ def test_flush_makes_the_removal_durable_when_a_segment_is_removed_before_its_sy
 
 
 def test_stalled_recovery_point_is_reported_once_until_it_advances(caplog):
-    caplog.set_level(logging.INFO, "odradek.broker.flush_watch")
+    caplog.set_level(logging.INFO, "odradek.broker.logs.flush_watch")
     household, log = household_with_backlog(5)
     watch = FlushWatch(household.node.logs, household.clock)
 
@@ -174,4 +174,4 @@ def test_stalled_recovery_point_is_reported_once_until_it_advances(caplog):
     # Neither are the unflushed records of the active segment.
     log.flush(4)
     assert [stalled_after(0), stalled_after(STALLED_AFTER_MS)] == [0, 0]
-    assert [record.levelname for record in caplog.records if record.name == "odradek.broker.flush_watch"] == ["WARNING", "INFO"]
+    assert [record.levelname for record in caplog.records if record.name == "odradek.broker.logs.flush_watch"] == ["WARNING", "INFO"]

@@ -198,7 +198,7 @@ def test_stop_during_the_recovery_is_heard_and_the_next_start_finds_everything()
 
 @pytest.fixture
 def logged(caplog: pytest.LogCaptureFixture) -> pytest.LogCaptureFixture:
-    caplog.set_level(logging.INFO, "odradek.broker.log_opener")
+    caplog.set_level(logging.INFO, "odradek.broker.logs.opener")
     return caplog
 
 

@@ -174,7 +174,7 @@ def test_deleted_files_groups_and_sessions_are_freed_without_a_collection(node):
 
 
 def test_overrun_is_logged_with_its_api_and_client_and_counted(node, caplog):
-    with caplog.at_level(logging.INFO, "odradek.broker.turns"):
+    with caplog.at_level(logging.INFO, "odradek.broker.metrics.overruns"):
         node.call_counted("DescribeCluster", {}, call_s=1000.0)
 
     assert ("DescribeCluster", "wire-client", "User:ANONYMOUS") in [
@@ -187,7 +187,7 @@ def test_overrun_is_logged_with_its_api_and_client_and_counted(node, caplog):
 def test_overrun_log_is_rate_limited_except_for_much_longer_turns(caplog):
     clock = ManualClock()
     overruns = Overruns(clock)
-    with caplog.at_level(logging.INFO, "odradek.broker.turns"):
+    with caplog.at_level(logging.INFO, "odradek.broker.metrics.overruns"):
         for duration_s in (0.06, 0.07, 0.1, 3.0, 0.06):
             overruns.record(duration_s, RequestOrigin(3, "a", "host:1", "User:a"), 0.05)
         clock.advance(LOG_INTERVAL_MS)

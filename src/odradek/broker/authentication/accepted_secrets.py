@@ -16,7 +16,7 @@ from odradek.base.errors import OdradekError
 from odradek.net.renewing_tls import file_versions
 from odradek.security.cluster_secret import CURRENT_FILE, NEXT_FILE, PREVIOUS_FILE, ClusterSecret
 
-log = logging.getLogger("odradek.broker.authentication")
+log = logging.getLogger(__name__)
 
 
 @final

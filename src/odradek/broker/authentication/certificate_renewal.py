@@ -14,7 +14,7 @@ from odradek.config.broker.table import SSL_KEYSTORE_LOCATION
 from odradek.config.settings import Settings
 from odradek.net.credential_files import replace_credentials
 
-log = logging.getLogger("odradek.broker.tls")
+log = logging.getLogger(__name__)
 
 FAILURE_LOG_INTERVAL_MS: Final = 3_600_000
 

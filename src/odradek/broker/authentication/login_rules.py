@@ -31,7 +31,7 @@ from odradek.security.sasl.scram import ScramExchange, TokenCredential
 from odradek.security.sasl.scram_credential import DIGEST_BY_MECHANISM, ScramCredential
 from odradek.security.sasl.stored_passwords import StoredPasswords
 
-log = logging.getLogger("odradek.broker.authentication")
+log = logging.getLogger(__name__)
 
 PLAIN: Final = "PLAIN"
 GSSAPI: Final = "GSSAPI"

@@ -27,7 +27,7 @@ from odradek.net.tls_refusal import TlsFailure
 from odradek.net.tls_stream import TlsStream
 from odradek.net.turn import Turn
 
-log = logging.getLogger("odradek.broker.authentication")
+log = logging.getLogger(__name__)
 
 FAILURE_LOG_INTERVAL_MS: Final = 60_000
 

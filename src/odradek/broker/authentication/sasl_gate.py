@@ -20,7 +20,7 @@ from odradek.protocol.api_keys import SASL_HANDSHAKE
 from odradek.security.sasl.exchange import Mechanism, Postponed
 from odradek.security.sasl.login import Failed, LoggedIn, Login, Respond, Session, VersionsAsked
 
-log = logging.getLogger("odradek.broker.authentication")
+log = logging.getLogger(__name__)
 
 # Limits the cost of re-authentication. As in Kafka, an earlier handshake is dispatched as an ordinary request, which fails.
 LOGIN_INTERVAL_MS_MIN: Final = 1_000

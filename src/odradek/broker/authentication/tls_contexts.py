@@ -36,7 +36,7 @@ from odradek.security.certificate_subject import certificate_subject
 from odradek.security.client_identity import ANONYMOUS, USER_TYPE
 from odradek.security.principal_mapping import PrincipalMapping
 
-log = logging.getLogger("odradek.broker.tls")
+log = logging.getLogger(__name__)
 
 LOOKED_AT_INTERVAL_MS: Final = 5_000
 _CLIENT_AUTHENTICATION: Final = {"none": ssl.CERT_NONE, "requested": ssl.CERT_OPTIONAL, "required": ssl.CERT_REQUIRED}

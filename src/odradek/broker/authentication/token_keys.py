@@ -24,7 +24,7 @@ from odradek.security.sasl.bearer import Claims, KeysPending, SignedClaims
 if TYPE_CHECKING:
     from odradek.security.signing_keys import SigningKeys
 
-log = logging.getLogger("odradek.broker.authentication")
+log = logging.getLogger(__name__)
 
 FETCH_TIMEOUT_S: Final = 10.0
 KEYS_SIZE_MAX: Final = 1 << 20

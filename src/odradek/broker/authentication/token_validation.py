@@ -36,7 +36,7 @@ from odradek.security.jaas import parse_login_module
 from odradek.security.sasl.bearer import BearerExchange, Claims, TokenRules, unsigned_claims
 from odradek.security.sasl.exchange import Mechanism
 
-log = logging.getLogger("odradek.broker.authentication")
+log = logging.getLogger(__name__)
 
 OAUTHBEARER: Final = "OAUTHBEARER"
 LOGIN_MODULE: Final = "OAuthBearerLoginModule"

@@ -51,7 +51,7 @@ if TYPE_CHECKING:
     from odradek.metadata.image import MetadataImage
     from odradek.protocol.message import Message
 
-log = logging.getLogger("odradek.broker.auto_topic_creation")
+log = logging.getLogger(__name__)
 
 USE_DEFAULT = -1
 # The replication factor setting of each internal topic.

@@ -28,7 +28,7 @@ from odradek.config.topic.table import TOPIC_SETTINGS, topic_log_configuration
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import MetadataImage
 
-log = logging.getLogger("odradek.broker.dynamic_configuration")
+log = logging.getLogger(__name__)
 
 T = TypeVar("T")
 _INVALID_SETTING_HELP = "correct the dynamic setting; the previous value or the default applies until then"

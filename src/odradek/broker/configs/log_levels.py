@@ -15,7 +15,7 @@ from odradek.base.structured_log import LEVEL_BY_NAME, ROOT_LOGGER_NAME, level_b
 from odradek.config.resource_type import AlterOperation
 from odradek.protocol.messages.incremental_alter_configs import AlterableConfig
 
-log = logging.getLogger("odradek.broker.log_levels")
+log = logging.getLogger(__name__)
 
 ROOT = "root"
 

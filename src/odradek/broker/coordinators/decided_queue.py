@@ -17,7 +17,7 @@ from typing import final
 from odradek.base.compiled_constants import NO_ERROR
 from odradek.base.error_codes import ErrorCode
 
-log = logging.getLogger("odradek.broker.coordinator")
+log = logging.getLogger(__name__)
 
 Then = Callable[[ErrorCode], None]
 

@@ -24,7 +24,7 @@ from odradek.coordinator.shard import Moment, Outcome, Refusal, Response, Shard,
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import EMPTY_IMAGE, MetadataImage
 
-log = logging.getLogger("odradek.broker.coordinator")
+log = logging.getLogger(__name__)
 
 AnyShard = TypeVar("AnyShard", bound=Shard)
 

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from odradek.metadata.image import MetadataImage
     from odradek.net.dialler import Dialler
 
-log = logging.getLogger("odradek.broker.broker_peers")
+log = logging.getLogger(__name__)
 
 # Kafka's `socket.connection.setup.timeout.ms`. An attempt continues when its calls have timed out, so that later calls can use it.
 CONNECT_TIMEOUT_MS: Final = 10_000

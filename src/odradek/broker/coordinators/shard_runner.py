@@ -41,7 +41,7 @@ from odradek.records.plain_batch import PlainBatch
 from odradek.records.record import Record
 from odradek.storage.errors import NoRoom
 
-log = logging.getLogger("odradek.broker.coordinator")
+log = logging.getLogger(__name__)
 
 AnyShard = TypeVar("AnyShard", bound=Shard)
 

@@ -69,7 +69,7 @@ if TYPE_CHECKING:
     # A node without remote storage never imports this module.
     from odradek.broker.fetch.remote_fetch import RemoteFetch, RemoteFetches
 
-log = logging.getLogger("odradek.broker.fetch_path")
+log = logging.getLogger(__name__)
 
 # Receives the pieces of the response, or an empty list if building it failed.
 Reply = Callable[[list[bytes | FileRange]], None]

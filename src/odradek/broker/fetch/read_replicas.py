@@ -24,7 +24,7 @@ from odradek.broker.replicas.registry import PartitionRegistry
 if TYPE_CHECKING:
     from odradek.broker.requests.context import RequestContext
 
-log = logging.getLogger("odradek.broker.read_replicas")
+log = logging.getLogger(__name__)
 
 RACK_AWARE: Final = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
 

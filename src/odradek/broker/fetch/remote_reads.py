@@ -36,7 +36,7 @@ from odradek.storage.tiered.remote_log import RemoteLog
 from odradek.storage.tiered.remote_segment import RemoteSegment
 from odradek.storage.tiered.store import NotInStore
 
-log = logging.getLogger("odradek.broker.remote_reads")
+log = logging.getLogger(__name__)
 
 # The number of segments whose aborted transactions are cached. It exceeds the number that are read concurrently.
 SEGMENTS_REMEMBERED_MAX: Final = 1_000

@@ -38,7 +38,7 @@ ASSIGNOR_BY_CLASS = {
     "org.apache.kafka.coordinator.group.assignor.RangeAssignor": "range",
 }
 
-log = logging.getLogger("odradek.broker.coordinator")
+log = logging.getLogger(__name__)
 
 
 @final

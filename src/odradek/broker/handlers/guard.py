@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from odradek.protocol.message import Message
     from odradek.protocol.messages.describe_configs import DescribeConfigsRequest
 
-log = logging.getLogger("odradek.broker.guard")
+log = logging.getLogger(__name__)
 
 Value = TypeVar("Value")
 

@@ -68,7 +68,7 @@ from odradek.storage.segment.segment import TimestampAt
 if TYPE_CHECKING:
     from odradek.broker.node import Node
 
-log = logging.getLogger("odradek.broker.list_offsets")
+log = logging.getLogger(__name__)
 
 # The first request version that supports each special timestamp.
 VERSION_MIN_BY_NAME: Final[Mapping[int, int]] = MappingProxyType(

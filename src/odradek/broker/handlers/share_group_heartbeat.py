@@ -20,7 +20,7 @@ from odradek.security.acl import AclOperation, ResourceKind
 if TYPE_CHECKING:
     from odradek.broker.node import Node
 
-log = logging.getLogger("odradek.broker.share_coordinator")
+log = logging.getLogger(__name__)
 
 
 async def handle(node: Node, request: ShareGroupHeartbeatRequest, context: RequestContext) -> ShareGroupHeartbeatResponse:

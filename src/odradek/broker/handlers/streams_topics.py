@@ -24,7 +24,7 @@ from odradek.security.acl import AclOperation, ResourceKind
 if TYPE_CHECKING:
     from odradek.broker.node import Node
 
-log = logging.getLogger("odradek.broker.coordinator")
+log = logging.getLogger(__name__)
 
 ERRORS_IN_STATUS_MAX: Final = 3
 RETRY_INTERVALS: Final = 2

@@ -52,7 +52,7 @@ from odradek.storage.log.owner import Lease, Revocation, Work
 if TYPE_CHECKING:
     from odradek.broker.logs.cleaner_runner import CleanerRunner
 
-log = logging.getLogger("odradek.broker.log_cleaner")
+log = logging.getLogger(__name__)
 
 # A hard limit on the number of threads, regardless of the setting.
 THREADS_MAX: Final = 64

@@ -30,7 +30,7 @@ from odradek.storage.cleaner.cleanable import clean_offset_of
 from odradek.storage.cleaner.removal_bounds import KEEP_ALL, UNBOUNDED, RemovalBounds, removal_bounds
 from odradek.storage.log.log import Log
 
-log = logging.getLogger("odradek.broker.log_cleaner")
+log = logging.getLogger(__name__)
 
 NAMED_TOPICS_MAX: Final = 5
 

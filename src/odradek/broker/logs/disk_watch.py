@@ -16,7 +16,7 @@ from odradek.storage.directories.log_directories import LogDirectories
 from odradek.storage.directories.log_directory import LogDirectory
 from odradek.storage.files.disk_health import STALL_S, DiskHealth
 
-log = logging.getLogger("odradek.broker.disks")
+log = logging.getLogger(__name__)
 
 CHECK_S: Final = 1.0
 # One slow write can be a busy CPU. A disk is reported after this many in a row, or after a stall of this many seconds.

@@ -18,7 +18,7 @@ from odradek.base.clock import Clock
 from odradek.base.identifiers import TopicPartition
 from odradek.storage.directories.log_directories import LogDirectories
 
-log = logging.getLogger("odradek.broker.flush_watch")
+log = logging.getLogger(__name__)
 
 CHECK_INTERVAL_S: Final = 30
 STALLED_AFTER_MS: Final = 300_000

@@ -18,7 +18,7 @@ from odradek.base.errors import StorageFailure
 from odradek.broker.replicas.partition import Partition
 from odradek.storage.log.flush_work import FlushWork
 
-log = logging.getLogger("odradek.broker.group_commit")
+log = logging.getLogger(__name__)
 
 # In a round, only this many logs keep their files open. The files of the others are opened one at a time.
 LOGS_WITH_OPEN_FILES_MAX = 16

@@ -49,7 +49,7 @@ from odradek.storage.log.retention import (
 )
 from odradek.storage.log.segment_times import scan
 
-log = logging.getLogger("odradek.broker.log_housekeeping")
+log = logging.getLogger(__name__)
 
 # The interval for checking for rolled segments and deleted files. A check that finds nothing takes microseconds.
 LOOK_INTERVAL_MS = 1000

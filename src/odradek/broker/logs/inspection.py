@@ -21,7 +21,7 @@ from odradek.storage.segment.damage import Damage
 from odradek.storage.segment.segment import Segment
 from odradek.storage.segment.verification import STEP_BYTES, Progress, verify_step
 
-log = logging.getLogger("odradek.broker.scrubber")
+log = logging.getLogger(__name__)
 
 # Long enough for the event loop to take the GIL.
 THREAD_PAUSE_S: Final = 0.0001

@@ -25,7 +25,7 @@ from odradek.storage.directories.log_directories import LogDirectories
 from odradek.storage.recovery.progress import RecoveryProgress
 from odradek.storage.recovery.tasks import DirectoryOpening, LogToOpen, OpeningControl, OpeningStopped, look_at, reopen_each
 
-log = logging.getLogger("odradek.broker.log_opener")
+log = logging.getLogger(__name__)
 
 # The intervals for reporting progress to a listener and to the log.
 WATCHED_INTERVAL_MS = 200

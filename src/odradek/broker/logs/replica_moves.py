@@ -27,7 +27,7 @@ from odradek.storage.directories.log_directories import LogDirectories
 from odradek.storage.directories.log_directory import LogDirectory
 from odradek.storage.log.owner import Lease, Work
 
-log = logging.getLogger("odradek.broker.replica_moves")
+log = logging.getLogger(__name__)
 
 # The most that is copied while the event loop is blocked. It takes a few milliseconds.
 LAST_BYTES_MAX: Final = 1 << 20

@@ -14,7 +14,7 @@ from typing import Final, final
 
 from odradek.storage.files.filesystem import FileSystem
 
-log = logging.getLogger("odradek.broker.scrubber")
+log = logging.getLogger(__name__)
 
 STATE_NAME: Final = "odradek-scrub-state.json"
 

@@ -17,7 +17,7 @@ from odradek.broker.logs.scrub_state import LogOffset, ScrubState
 from odradek.storage.directories.log_directories import LogDirectories
 from odradek.storage.log.log import Log
 
-log = logging.getLogger("odradek.broker.scrubber")
+log = logging.getLogger(__name__)
 
 # The pause between two passes.
 REST_S: Final = 24 * 3600

@@ -18,7 +18,7 @@ from odradek.storage.directories.log_directory import LogDirectory
 from odradek.storage.files.disk_space import BALLAST_NAME, resume_bytes_for
 from odradek.storage.files.filesystem import FileSystem
 
-log = logging.getLogger("odradek.broker.disks")
+log = logging.getLogger(__name__)
 
 CHECK_S: Final = 1.0
 BALLAST_BLOCK_BYTES: Final = 256 << 10

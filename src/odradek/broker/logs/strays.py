@@ -17,7 +17,7 @@ from odradek.protocol.internal_records.metadata import RemoveTopicRecord
 from odradek.raft.metadata_log import MetadataLog
 from odradek.storage.directories.log_directories import LogDirectories
 
-log = logging.getLogger("odradek.broker.stray_logs")
+log = logging.getLogger(__name__)
 
 
 class RecordedDeletions:

@@ -26,7 +26,7 @@ from odradek.net.loopback import EVERY_ADDRESS
 from odradek.net.origins import is_allowed_host, is_cross_origin, is_from_browser
 from odradek.net.port_overlap import reject_overlap
 
-log = logging.getLogger("odradek.broker.metrics_endpoint")
+log = logging.getLogger(__name__)
 
 PATH: Final = "/metrics"
 SCRAPES_MAX: Final = 4

@@ -12,7 +12,7 @@ from odradek.protocol.apis import API_BY_KEY
 if TYPE_CHECKING:
     from odradek.base.prometheus import Family
 
-log = logging.getLogger("odradek.broker.turns")
+log = logging.getLogger(__name__)
 
 # Within this time after a line, only a turn that is twice as long is logged.
 LOG_INTERVAL_MS: Final = 10_000

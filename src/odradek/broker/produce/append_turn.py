@@ -36,7 +36,7 @@ from odradek.storage.errors import NoRoom
 from odradek.storage.files.disk_health import SLOW_WRITE_S
 from odradek.storage.log.log import Log
 
-log = logging.getLogger("odradek.broker.append_turn")
+log = logging.getLogger(__name__)
 
 
 @final

@@ -15,7 +15,7 @@ from odradek.broker.produce.stages import ProduceStages
 from odradek.net.frame_connection import FrameConnection
 from odradek.net.output import HeldResponse
 
-log = logging.getLogger("odradek.broker.produce")
+log = logging.getLogger(__name__)
 
 
 @final

@@ -14,7 +14,7 @@ from odradek.raft.messages import UpdateVoterRequest, UpdateVoterResponse
 from odradek.raft.node import RaftNode
 from odradek.raft.voters import Voter
 
-log = logging.getLogger("odradek.broker.raft_driver")
+log = logging.getLogger(__name__)
 
 # An update also times out while the leader checks or commits that of another voter.
 TIMEOUTS_MIN: Final = 4

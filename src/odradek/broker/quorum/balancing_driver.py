@@ -35,6 +35,7 @@ from odradek.protocol.messages import alter_replica_log_dirs as log_dirs
 from odradek.protocol.messages.describe_log_dirs import DescribeLogDirsRequest, DescribeLogDirsResponse
 from odradek.protocol.messages.elect_leaders import ElectLeadersRequest, TopicPartitions
 
+# The manual names this logger.
 log = logging.getLogger("odradek.broker.self_balancing")
 
 # How often moves in progress are checked. A round starts early when one of them has finished.

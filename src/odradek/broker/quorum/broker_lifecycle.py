@@ -26,7 +26,7 @@ from odradek.protocol.messages import broker_registration
 from odradek.protocol.messages.broker_heartbeat import BrokerHeartbeatRequest, BrokerHeartbeatResponse
 from odradek.protocol.messages.broker_registration import BrokerRegistrationRequest, BrokerRegistrationResponse
 
-log = logging.getLogger("odradek.broker.lifecycle")
+log = logging.getLogger(__name__)
 
 # Controlled shutdown completes once the other brokers know the new leaders. A longer wait means that leadership cannot be moved.
 LEAVING_S_MAX = 5.0

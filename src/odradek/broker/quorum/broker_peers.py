@@ -20,7 +20,7 @@ from odradek.metadata.image import MetadataImage
 from odradek.net.peer_client import Address, PeerClient
 from odradek.protocol.message import Message
 
-log = logging.getLogger("odradek.broker.broker_peers")
+log = logging.getLogger(__name__)
 
 ResponseType = TypeVar("ResponseType", bound=Message)
 

@@ -62,7 +62,7 @@ if TYPE_CHECKING:
     from odradek.protocol.messages.elect_leaders import ElectLeadersRequest
     from odradek.protocol.messages.update_features import UpdateFeaturesRequest
 
-log = logging.getLogger("odradek.broker.controller_driver")
+log = logging.getLogger(__name__)
 
 # How long a stopping controller waits for brokers that are shutting down too.
 OTHERS_LEAVING_S_MAX = 3.0

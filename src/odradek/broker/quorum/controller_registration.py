@@ -22,7 +22,7 @@ from odradek.metadata.feature_levels import CONTROLLER_REGISTRATION_SINCE, SUPPO
 from odradek.metadata.image import MetadataImage
 from odradek.protocol.messages.controller_registration import ControllerRegistrationRequest, Feature, Listener
 
-log = logging.getLogger("odradek.broker.controller_registration")
+log = logging.getLogger(__name__)
 
 RETRY_PAUSE_S = 1.0
 

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from odradek.controller.controller import Controller
     from odradek.protocol.messages.broker_heartbeat import BrokerHeartbeatRequest
 
-log = logging.getLogger("odradek.broker.controller_driver")
+log = logging.getLogger(__name__)
 
 
 def log_fencing(before: ClusterImage, after: ClusterImage, request: Message | None, controller: Controller) -> None:

@@ -11,7 +11,7 @@ from typing import Final, final
 
 from odradek.protocol.node_problems import Problem
 
-log = logging.getLogger("odradek.broker.raft_peers")
+log = logging.getLogger(__name__)
 
 # How long a request is reported as a problem, and the minimum time between two log lines.
 REPORT_MS: Final = 60_000

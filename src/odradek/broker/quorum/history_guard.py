@@ -31,7 +31,7 @@ from odradek.raft.restore_file import SUPERSEDED_FILE, note_leader_epoch, supers
 from odradek.raft.restores import RESTORED_EPOCH_MIN, is_later_history
 from odradek.raft.snapshot_files import Snapshot
 
-log = logging.getLogger("odradek.broker.raft_driver")
+log = logging.getLogger(__name__)
 
 # This file blocks further starts. The other history keeps growing, and once it is longer, its offsets and epochs no longer reveal it.
 LOST_METADATA_MARKER: Final = "odradek-lost-metadata"

@@ -17,7 +17,7 @@ from odradek.raft.log_cuts import LogCuts
 from odradek.raft.metadata_log import MetadataLog
 from odradek.storage.errors import NoDescriptors
 
-log = logging.getLogger("odradek.broker.raft_driver")
+log = logging.getLogger(__name__)
 
 # The retry backoff when file descriptors run out.
 SHORTAGE_RETRY_S: Final = 0.2

@@ -14,7 +14,7 @@ from typing import Protocol, final
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import EMPTY_IMAGE, MetadataImage
 
-log = logging.getLogger("odradek.broker.metadata_publisher")
+log = logging.getLogger(__name__)
 
 
 class MetadataSubscriber(Protocol):

@@ -7,7 +7,7 @@ from typing import Final, final
 
 from odradek.broker.quorum.wait_log import Waits
 
-log = logging.getLogger("odradek.broker.raft_peers")
+log = logging.getLogger(__name__)
 
 _LEADER: Final = "leader"
 _RESPONDS: Final = "responds"

@@ -79,7 +79,7 @@ from odradek.raft.voters import Voter, VoterEndpoint, VoterSet
 from odradek.raft.wire.common import PART_BYTES_MAX, RESPONSE_BYTES_MAX, Dialect
 from odradek.storage.errors import NoRoom, is_shortage
 
-log = logging.getLogger("odradek.broker.raft_driver")
+log = logging.getLogger(__name__)
 
 # How long a resigning leader waits for the voters to respond.
 HAND_OVER_S_MAX = 0.5

@@ -29,7 +29,7 @@ from odradek.raft.wire.common import Dialect
 if TYPE_CHECKING:
     from odradek.raft.wire.codecs import Codec
 
-log = logging.getLogger("odradek.broker.raft_peers")
+log = logging.getLogger(__name__)
 
 Outcome = ResponseReceived | RequestFailed
 

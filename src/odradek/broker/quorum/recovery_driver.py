@@ -24,7 +24,7 @@ from odradek.metadata.partition_registration import NO_LEADER
 if TYPE_CHECKING:
     from odradek.controller.unclean_recovery import LogQuery, PartitionKey
 
-log = logging.getLogger("odradek.broker.unclean_recovery")
+log = logging.getLogger(__name__)
 
 # A broker opens its port and applies new metadata shortly after the controller has committed it, so the first retries are quick.
 RETRIES_S: Final = Backoff(0.05, 1.0)

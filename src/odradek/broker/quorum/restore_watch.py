@@ -15,7 +15,7 @@ from odradek.raft.messages import BeginQuorumEpochRequest, VersionsResponse
 from odradek.raft.node import RaftNode
 from odradek.raft.restores import is_later_history
 
-log = logging.getLogger("odradek.broker.raft_driver")
+log = logging.getLogger(__name__)
 
 
 @final

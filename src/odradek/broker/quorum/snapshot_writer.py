@@ -21,7 +21,7 @@ from odradek.raft.control_records import QuorumHistory
 from odradek.raft.snapshot_files import SnapshotId, encode_snapshot
 from odradek.raft.snapshot_schedule import SnapshotSchedule, SnapshotSettings, snapshots_to_delete
 
-log = logging.getLogger("odradek.broker.controller_driver")
+log = logging.getLogger(__name__)
 
 # A snapshot id or a file path.
 Obsolete = TypeVar("Obsolete")

@@ -31,7 +31,7 @@ from odradek.protocol.messages.describe_quorum import (
     DescribeQuorumResponse,
 )
 
-log = logging.getLogger("odradek.broker.stale_metadata")
+log = logging.getLogger(__name__)
 
 CHECK_S: Final = 1.0
 # An active controller writes a record twice a second. Other nodes are queried after this long without one, and then at this interval.

@@ -23,7 +23,7 @@ from odradek.protocol.messages.assign_replicas_to_dirs import (
     AssignReplicasToDirsResponse,
 )
 
-log = logging.getLogger("odradek.broker.directory_assignments")
+log = logging.getLogger(__name__)
 
 # The same limit as Kafka's, so that one request does not occupy the controller for long.
 PARTITIONS_PER_REQUEST_MAX = 2_250

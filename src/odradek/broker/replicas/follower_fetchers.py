@@ -37,7 +37,7 @@ from odradek.net.socket_transport import SocketTransport
 if TYPE_CHECKING:
     from odradek.broker.replicas.tiered_start import TieredStart
 
-log = logging.getLogger("odradek.broker.follower_fetchers")
+log = logging.getLogger(__name__)
 
 # A stopped or crashed leader is replaced within this time, so only longer outages are logged as a warning.
 UNREACHED_MS_MIN: Final = 2_000

@@ -32,7 +32,7 @@ from odradek.protocol.messages.alter_partition import (
 )
 from odradek.replication.in_sync import Proposal
 
-log = logging.getLogger("odradek.broker.in_sync_proposals")
+log = logging.getLogger(__name__)
 
 # How often partitions with an incomplete ISR are checked. A follower that has caught up joins within this time.
 INTERVAL_S: Final = 0.5

@@ -15,7 +15,7 @@ from odradek.broker.quorum.broker_peers import BrokerPeers
 from odradek.broker.replicas.partition import Partition
 from odradek.protocol.messages.list_offsets import ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic
 
-log = logging.getLogger("odradek.broker.follower_fetchers")
+log = logging.getLogger(__name__)
 
 
 async def reset_to_leader(partition: Partition, leader: int, brokers: BrokerPeers, timeout_s: float) -> bool:

@@ -28,7 +28,7 @@ from odradek.protocol.messages.describe_configs import (
     DescribeConfigsResponse,
 )
 
-log = logging.getLogger("odradek.broker.reachability")
+log = logging.getLogger(__name__)
 
 KEY_PREFIX: Final = "odradek.node.reaches."
 WITNESSES_COUNT: Final = 2

@@ -36,7 +36,7 @@ from odradek.storage.directories.log_directory import LogDirectory
 from odradek.storage.errors import NoRoom
 from odradek.storage.log.log import Log
 
-log = logging.getLogger("odradek.broker.partitions")
+log = logging.getLogger(__name__)
 
 # The placeholder ids that the metadata uses while a replica's directory is unknown.
 NO_DIRECTORIES = frozenset({UNASSIGNED_DIRECTORY, MIGRATING_DIRECTORY})

@@ -34,7 +34,7 @@ from odradek.storage.errors import NoRoom, UnexpectedOffset
 from odradek.storage.files.disk_health import SLOW_WRITE_S
 from odradek.wire.frame_cursor import FrameCursor
 
-log = logging.getLogger("odradek.broker.replica_copier")
+log = logging.getLogger(__name__)
 
 UUID_SIZE: Final = 16
 DIVERGING_EPOCH_TAG: Final = 0

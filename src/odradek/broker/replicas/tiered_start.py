@@ -39,7 +39,7 @@ from odradek.storage.tiered.reading.remote_logs import RemoteLogs
 from odradek.storage.tiered.remote_segment import RemoteSegment
 from odradek.storage.tiered.store import IndexType, SegmentStore, StoreUnavailable
 
-log = logging.getLogger("odradek.broker.tiered_start")
+log = logging.getLogger(__name__)
 
 
 class LeaderOffset(NamedTuple):

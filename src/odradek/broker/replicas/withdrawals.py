@@ -34,7 +34,7 @@ from odradek.replication.withdrawal import can_others_continue, can_others_take_
 from odradek.storage.directories.log_directories import LogDirectories
 from odradek.storage.files.disk_space import reserve_for, resume_bytes_for
 
-log = logging.getLogger("odradek.broker.withdrawals")
+log = logging.getLogger(__name__)
 
 PEER_TIMEOUT_S: Final = 1.0
 # An overload slows all disks down, and must not leave a partition with one copy.

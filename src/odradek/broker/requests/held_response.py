@@ -10,7 +10,7 @@ from odradek.coordinator.shard import Response, code_of
 from odradek.net.frame_connection import FrameConnection
 from odradek.net.output import HeldResponse
 
-log = logging.getLogger("odradek.broker.waiting_answer")
+log = logging.getLogger(__name__)
 
 
 @final

@@ -18,7 +18,7 @@ from typing import Protocol, final
 from odradek.base.clock import Clock, monotonic_ms_of
 from odradek.broker.requests.timer_wheel import Timer, TimerWheel
 
-log = logging.getLogger("odradek.broker.purgatory")
+log = logging.getLogger(__name__)
 
 # Each connection has one request in progress, so this also limits waiting connections. A full purgatory takes about 60 MB.
 PARKED_MAX_DEFAULT = 100_000

@@ -43,7 +43,7 @@ from odradek.records.builder import record_size_bound
 from odradek.records.header import HEADER_SIZE
 from odradek.records.record import Header, Record
 
-log = logging.getLogger("odradek.broker.share")
+log = logging.getLogger(__name__)
 
 REJECTED: Final = b"Offset rejected by client."
 EXHAUSTED: Final = b"Offset delivery count exceeded the threshold."

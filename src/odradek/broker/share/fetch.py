@@ -26,7 +26,7 @@ from odradek.broker.share.rules import DeliveryRules
 from odradek.broker.share.sessions import ShareSession, TopicIdPartition
 from odradek.broker.share.share_partition import NO_OFFSET
 
-log = logging.getLogger("odradek.broker.share")
+log = logging.getLogger(__name__)
 
 # How long a request may outlast its `max_wait_ms` while its records are loaded from the disk or from remote storage.
 READ_WAIT_MS: Final = 500

@@ -38,7 +38,7 @@ from odradek.coordinator.shard import Refusal
 from odradek.coordinator.share.state import UNSET, ShareKey, StateBatch, StateUpdate
 from odradek.net.output import FileRange
 
-log = logging.getLogger("odradek.broker.share")
+log = logging.getLogger(__name__)
 
 Written = Callable[[Refusal | None], None]
 

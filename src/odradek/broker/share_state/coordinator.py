@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from odradek.metadata.delta import MetadataDelta
     from odradek.metadata.image import MetadataImage
 
-log = logging.getLogger("odradek.broker.share_coordinator")
+log = logging.getLogger(__name__)
 
 
 @final

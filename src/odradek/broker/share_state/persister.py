@@ -35,7 +35,7 @@ from odradek.protocol.messages import (
     read_share_group_state_summary,
 )
 
-log = logging.getLogger("odradek.broker.share_coordinator")
+log = logging.getLogger(__name__)
 
 # No retry starts later than this after the first attempt. It covers a broker failover, and is below a client's request timeout.
 RETRY_MS_MAX: Final = 15_000

@@ -31,7 +31,7 @@ from odradek.protocol.messages.incremental_alter_configs import IncrementalAlter
 from odradek.standby.log_comparison import Gap, encode_gaps, stored_gaps
 from odradek.storage.log.log import Log
 
-log = logging.getLogger("odradek.broker.standby")
+log = logging.getLogger(__name__)
 
 MARKER: Final = "odradek-accepted-gap"
 STORE_RETRY_S: Final = 0.5

@@ -36,7 +36,7 @@ from odradek.standby.log_comparison import Gap
 from odradek.standby.progress import Progress, Reports
 from odradek.standby.snapshot import Snapshot, partition_names
 
-log = logging.getLogger("odradek.broker.standby")
+log = logging.getLogger(__name__)
 
 # How often the brokers are queried while a snapshot waits for its records, and how soon a failed snapshot is repeated at first.
 POLL_MS: Final = 100

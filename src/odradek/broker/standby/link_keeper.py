@@ -22,7 +22,7 @@ from odradek.metadata.standby_state import is_restored_standby, standby_state, s
 from odradek.protocol import standby
 from odradek.protocol.standby import Json
 
-log = logging.getLogger("odradek.broker.standby")
+log = logging.getLogger(__name__)
 
 INTERVAL_S: Final = 2.0
 

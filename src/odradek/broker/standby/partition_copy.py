@@ -27,7 +27,7 @@ from odradek.standby.snapshot import PartitionKey
 from odradek.storage.cleaner.cleanable import first_dirty_offset_of
 from odradek.storage.errors import NoRoom
 
-log = logging.getLogger("odradek.broker.standby")
+log = logging.getLogger(__name__)
 
 DISK_FULL: Final = "the disk is full"
 

@@ -27,7 +27,7 @@ from odradek.protocol.standby import Json, StandbyStatus
 from odradek.standby import inherited_defaults, promotion, separate_users, siblings
 from odradek.standby.progress import Progress
 
-log = logging.getLogger("odradek.broker.standby")
+log = logging.getLogger(__name__)
 
 LEASE_CHECK_MS_MAX: Final = 60_000
 # A predecessor that has renewed its lease within this time is a standby.

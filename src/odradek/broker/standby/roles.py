@@ -23,7 +23,7 @@ from odradek.metadata.standby_offsets import EMPTY_POINT, PartitionPoint, change
 from odradek.metadata.standby_state import StandbyState, clearing_key, is_local_topic, standby_state, standby_values, unsaved_key
 from odradek.storage.log.log import Log
 
-log = logging.getLogger("odradek.broker.standby")
+log = logging.getLogger(__name__)
 
 
 @final

@@ -23,7 +23,7 @@ from odradek.storage.files.names import log_directory_name, offset_name, parse_l
 from odradek.storage.log.log import Log
 from odradek.storage.segment.log_slice import LogSlice
 
-log = logging.getLogger("odradek.broker.standby")
+log = logging.getLogger(__name__)
 
 DIRECTORY: Final = "divergent"
 SUFFIX: Final = ".log"

@@ -28,7 +28,7 @@ from odradek.metadata.standby_state import NO_STATE, standby_state, write_reject
 from odradek.protocol.standby import UNHEARD_POLL_S, UNHEARD_WAIT_S
 from odradek.standby.status import has_unheard_standby
 
-log = logging.getLogger("odradek.broker.standby")
+log = logging.getLogger(__name__)
 
 # A change of the active controller need not change the metadata.
 TERM_CHECK_S: Final = 0.5

@@ -31,7 +31,7 @@ from odradek.standby.log_comparison import Gap, encode_gaps
 from odradek.standby.progress import Reports
 from odradek.standby.status import lasting_warnings
 
-log = logging.getLogger("odradek.broker.standby")
+log = logging.getLogger(__name__)
 
 RETRY_S: Final = 1.0
 RENEWAL_MS_MAX: Final = 10_000

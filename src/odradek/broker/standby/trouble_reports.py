@@ -17,7 +17,7 @@ from odradek.metadata.standby_state import is_restored_standby, standby_state
 from odradek.protocol import standby
 from odradek.standby.status import standby_status
 
-log = logging.getLogger("odradek.broker.standby")
+log = logging.getLogger(__name__)
 
 
 async def report_trouble(parts: StandbyParts, link_text: str) -> None:

@@ -45,7 +45,7 @@ from odradek.protocol.tracing import STALLED_TABLES_MAX
 if TYPE_CHECKING:
     from odradek.base.prometheus import Family
 
-log = logging.getLogger("odradek.broker.tables")
+log = logging.getLogger(__name__)
 
 LIBRARIES: Final = ("pyarrow", "pyiceberg", "sqlalchemy", "msgspec")
 PROGRAM: Final = "odradek.iceberg"

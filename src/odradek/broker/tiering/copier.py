@@ -28,7 +28,7 @@ from odradek.storage.tiered.copying import Candidate, SegmentSources, candidates
 from odradek.storage.tiered.remote_segment import RemoteSegment, SegmentState
 from odradek.storage.tiered.store import ReadableFile, StoreError, StoreUnavailable
 
-log = logging.getLogger("odradek.broker.tiering")
+log = logging.getLogger(__name__)
 
 # The interval at which a throttled copy rechecks the quota.
 QUOTA_PAUSE_S: Final = 0.2

@@ -39,7 +39,7 @@ from odradek.storage.tiered.remote_log import RemoteLog, RemoteLogRecord
 if TYPE_CHECKING:
     from odradek.metadata.topics import TopicImage
 
-log = logging.getLogger("odradek.broker.tiering")
+log = logging.getLogger(__name__)
 
 # How long a fetch waits for records. A newly followed partition with the same leader joins the next fetch.
 FETCH_WAIT_MS: Final = 1_000

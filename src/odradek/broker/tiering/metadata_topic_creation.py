@@ -18,7 +18,7 @@ from odradek.config.broker.remote_store import MetadataTopicSettings
 from odradek.protocol.messages.create_topics import CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse
 from odradek.storage.tiered.metadata_codec import REMOTE_LOG_METADATA_TOPIC
 
-log = logging.getLogger("odradek.broker.tiering")
+log = logging.getLogger(__name__)
 
 CREATE_TIMEOUT_MS: Final = 30_000
 

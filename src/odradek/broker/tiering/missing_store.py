@@ -17,7 +17,7 @@ from odradek.config.topic.remote_rules import has_remote_storage
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import MetadataImage
 
-log = logging.getLogger("odradek.broker.tiering")
+log = logging.getLogger(__name__)
 
 TOPICS_NAMED_MAX: Final = 5
 

@@ -44,7 +44,7 @@ from odradek.storage.tiered.remote_log import RemoteLog
 from odradek.storage.tiered.remote_segment import SegmentState
 from odradek.storage.tiered.store import SegmentStore, StoreError
 
-log = logging.getLogger("odradek.broker.tiering")
+log = logging.getLogger(__name__)
 
 # An unknown topic may just be newer than this node's metadata, so its segments are reported only after this long.
 UNKNOWN_TOPIC_MS: Final = 600_000

@@ -29,7 +29,7 @@ from odradek.net.frame_connection import FrameConnection
 from odradek.protocol import api_keys
 from odradek.protocol.tracing import PRODUCE
 
-log = logging.getLogger("odradek.broker.tracing")
+log = logging.getLogger(__name__)
 
 LEASE_S: Final = 10.0
 TOPICS_MAX: Final = 8

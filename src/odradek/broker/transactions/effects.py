@@ -16,7 +16,7 @@ from odradek.broker.quorum.producer_ids import ProducerIdSource
 from odradek.broker.transactions.markers import TransactionMarkers
 from odradek.coordinator.transaction.shard import MarkersDue, ProducerIdNeeded, TransactionShard
 
-log = logging.getLogger("odradek.broker.transaction_coordinator")
+log = logging.getLogger(__name__)
 
 
 @final

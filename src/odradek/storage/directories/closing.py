@@ -14,7 +14,7 @@ from odradek.storage.files.filesystem import FileSystem
 from odradek.storage.log.log import Log
 from odradek.storage.recovery.closed_logs import line_of, write_closed_logs
 
-log = logging.getLogger("odradek.storage.log_directories")
+log = logging.getLogger(__name__)
 
 
 class LogClosing:

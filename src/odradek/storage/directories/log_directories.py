@@ -48,7 +48,7 @@ from odradek.storage.recovery.found_logs import Copy, find_strays, settle_double
 from odradek.storage.recovery.tasks import DirectoryOpening, LogToOpen, OpeningControl, look_at
 from odradek.storage.recovery.unopened_logs import UnopenedLogs
 
-log = logging.getLogger("odradek.storage.log_directories")
+log = logging.getLogger(__name__)
 
 
 class LogDirectories:

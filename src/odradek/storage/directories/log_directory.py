@@ -46,7 +46,7 @@ SHORTAGE_OVER_AFTER_MS = 5_000
 # An unchanged checkpoint is only synced, which still reveals a failed disk. After this many times it is written again.
 UNCHANGED_CHECKPOINTS_MAX = 60
 
-log = logging.getLogger("odradek.storage.log_directory")
+log = logging.getLogger(__name__)
 LOCK_POLL_S = 0.05
 
 

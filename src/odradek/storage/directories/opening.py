@@ -21,7 +21,7 @@ from odradek.storage.directories.meta_properties import write_meta_properties
 from odradek.storage.directories.metadata_location import check_metadata_location
 from odradek.storage.files.filesystem import FileSystem
 
-log = logging.getLogger("odradek.storage.opened_directories")
+log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

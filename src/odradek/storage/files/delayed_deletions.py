@@ -15,7 +15,7 @@ from odradek.storage.directories.log_removal import deleted_topic_in, remove_del
 from odradek.storage.files.filesystem import FileSystem
 from odradek.storage.files.names import DELETED_SUFFIX, TRANSACTION_INDEX_SUFFIX
 
-log = logging.getLogger("odradek.storage.delayed_deletions")
+log = logging.getLogger(__name__)
 
 
 class DelayedDeletions:

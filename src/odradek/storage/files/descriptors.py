@@ -32,7 +32,7 @@ RESERVE_SIZE = 8
 # The process or the system has reached its limit of open files. Only opening fails this way, never a read, write or fsync.
 DESCRIPTOR_ERRNOS = frozenset({errno.EMFILE, errno.ENFILE})
 
-log = logging.getLogger("odradek.storage.descriptors")
+log = logging.getLogger(__name__)
 
 
 def is_descriptor_shortage(error: OSError) -> bool:

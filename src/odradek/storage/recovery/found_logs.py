@@ -20,7 +20,7 @@ from odradek.storage.log.partition_metadata import read_partition_metadata
 from odradek.storage.log.summary import account_of, summary_text
 from odradek.storage.recovery.tasks import DirectoryOpening, LogToOpen, holds_something_else
 
-log = logging.getLogger("odradek.storage.found_logs")
+log = logging.getLogger(__name__)
 
 # Marks an unreadable topic id. No topic has this id.
 UNREADABLE_ID = ZERO_UUID

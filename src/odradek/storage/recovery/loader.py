@@ -41,7 +41,7 @@ from odradek.storage.recovery.topic_identity import agreed_topic_id
 from odradek.storage.segment.segment import Segment
 from odradek.storage.segment.segments import Segments
 
-log = logging.getLogger("odradek.storage.recovery")
+log = logging.getLogger(__name__)
 
 
 @dataclass(slots=True, kw_only=True)

@@ -21,7 +21,7 @@ from odradek.storage.segment.damage import Damage
 from odradek.storage.segment.intact_batches import intact_batches
 from odradek.storage.segment.segment import Segment
 
-log = logging.getLogger("odradek.storage.recovery")
+log = logging.getLogger(__name__)
 
 CORRUPT_BATCHES_MAX: Final = 15
 # A log that already has this many `.truncated` files gets no more.

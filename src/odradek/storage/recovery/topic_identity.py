@@ -15,7 +15,7 @@ from odradek.storage.files.names import (
 from odradek.storage.log.location import LogLocation
 from odradek.storage.log.partition_metadata import read_partition_metadata, write_partition_metadata
 
-log = logging.getLogger("odradek.storage.log_loader")
+log = logging.getLogger(__name__)
 
 
 def agreed_topic_id(location: LogLocation, names: list[str], topic_id: Uuid | None, *, was_ever_flushed: bool) -> Uuid | None:

@@ -22,7 +22,7 @@ from odradek.broker.logs.inspection import Inspection, InspectionInterrupted, is
 from odradek.broker.logs.scrub_state import ScrubState
 from odradek.storage.log.log import Log
 
-log = logging.getLogger("odradek.broker.healing")
+log = logging.getLogger(__name__)
 
 # Throttled and full followers also repeat their fetches, so inspections are limited by this pause.
 INSPECTION_PAUSE_S: Final = 0.25

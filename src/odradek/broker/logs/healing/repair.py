@@ -14,7 +14,7 @@ from odradek.broker.quorum.broker_peers import BrokerPeers
 from odradek.broker.replicas.partition import Partition
 from odradek.storage.segment.damage import Damage
 
-log = logging.getLogger("odradek.broker.healing")
+log = logging.getLogger(__name__)
 
 
 @final

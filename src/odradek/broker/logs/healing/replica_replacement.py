@@ -19,7 +19,7 @@ from odradek.broker.logs.scrub_state import ScrubState
 from odradek.broker.replicas.partition import Partition
 from odradek.storage.files.names import STRAY_DIRECTORY_SUFFIX
 
-log = logging.getLogger("odradek.broker.healing")
+log = logging.getLogger(__name__)
 
 POLL_S: Final = 1.0
 WITHDRAWAL_POLLS_MAX: Final = 10

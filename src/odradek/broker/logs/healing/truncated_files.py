@@ -14,7 +14,7 @@ from odradek.storage.errors import CorruptIndex
 from odradek.storage.files.truncated_file import TruncatedFile
 from odradek.storage.log.log import Log
 
-log = logging.getLogger("odradek.broker.healing")
+log = logging.getLogger(__name__)
 
 POLL_S: Final = 2.0
 

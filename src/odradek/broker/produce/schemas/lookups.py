@@ -26,7 +26,7 @@ from odradek.config.settings import Settings
 if TYPE_CHECKING:
     from odradek.broker.produce.schemas.registry import Registry
 
-log = logging.getLogger("odradek.broker.schemas")
+log = logging.getLogger(__name__)
 
 THREADS: Final = 4
 MISSES_PER_SECOND_MAX: Final = 50

@@ -20,7 +20,7 @@ from odradek.connect.connectors.elasticsearch.settings import ElasticsearchSetti
 from odradek.connect.connectors.http_server import BUSY, HttpServer, Response, ServerUnreachable
 from odradek.connect.plugin.errors import ConnectError
 
-log = logging.getLogger("odradek.connect.elasticsearch")
+log = logging.getLogger(__name__)
 
 PATH: Final = "/_bulk?timeout=1m"
 # Error types that indicate a malformed document rather than a cluster problem.

@@ -39,7 +39,7 @@ from odradek.connect.transforms.part import SCHEMAS_MAX
 if TYPE_CHECKING:
     from odradek.connect.plugin.row_target import RowTarget
 
-log = logging.getLogger("odradek.connect.elasticsearch")
+log = logging.getLogger(__name__)
 
 MAJOR_MIN: Final = 7
 _JSON: Final = {"Content-Type": "application/json"}

@@ -98,7 +98,7 @@ async def serving_sql(settings: SqlSettings, options: ServerOptions) -> AsyncIte
         gate = StartGate(Host(application, hosting, access))
         # The listener opens first for the probes, and also closes first.
         services = await stack.enter_async_context(AsyncExitStack())
-        served = await stack.enter_async_context(serving_http2(gate, hosting, sockets, logging.getLogger("odradek.sql.http")))
+        served = await stack.enter_async_context(serving_http2(gate, hosting, sockets, logging.getLogger(__name__)))
         stack.callback(gate.close)
         await services.enter_async_context(engine)
         services.push_async_callback(application.subscriptions.close)

@@ -38,7 +38,7 @@ from odradek.sql.errors import SqlError
 from odradek.sql.language.syntax.expressions import Expression
 from odradek.sql.language.types.sql_types import Row, SqlType
 
-log: Final = logging.getLogger("odradek.sql.maintenance")
+log: Final = logging.getLogger(__name__)
 
 
 class _Result(NamedTuple):
