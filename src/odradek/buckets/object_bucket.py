@@ -12,13 +12,11 @@ from datetime import timedelta
 from os import environ
 from typing import TYPE_CHECKING, Any, Final, final
 from urllib.parse import urlsplit
-from urllib.request import getproxies
 
 from odradek.base.install_hint import install_command
 from odradek.buckets.bucket import StoredObject
 from odradek.buckets.bucket_store import CHUNK_BYTES
 from odradek.buckets.object_errors import translated
-from odradek.buckets.plain_downloads import PlainDownloads
 from odradek.storage.tiered.store import NotInStore, StoreRefused
 from odradek.storage.tiered.store_response import reason
 from odradek.tables.object_stores import UPLOAD_TIMEOUT
@@ -35,7 +33,6 @@ RETRY_TIMEOUT: Final = timedelta(seconds=15)
 RETRIES_MAX: Final = 5
 # One failed part repeats the whole upload, so a part is retried until RETRY_TIMEOUT.
 UPLOAD_RETRIES_MAX: Final = 100
-SIGNED_FOR: Final = timedelta(minutes=5)
 REQUEST_TIMEOUT: Final = "30s"
 CONNECT_TIMEOUT: Final = "5s"
 # The maximum number of objects per delete request.
@@ -46,13 +43,13 @@ DELETED_MAX: Final = 1000
 class ObjectBucket:
     """A `Bucket` at `url`. `options` are obstore's options for that kind of store, such as `endpoint` or `access_key_id`."""
 
-    __slots__ = ("_downloads", "_store", "_uploads", "_url")
+    __slots__ = ("_store", "_uploads", "_url")
 
     def __init__(self, url: str, options: Mapping[str, str]) -> None:
         """Raises StoreRefused if obstore is not installed or does not know an option."""
         try:
             from obstore import exceptions
-            from obstore.store import S3Store, from_url
+            from obstore.store import from_url
         except ImportError as error:
             raise StoreRefused(f"{url} needs the library obstore: {install_command('tiered')}") from error
         options = _with_checksum(url, options)
@@ -77,10 +74,6 @@ class ObjectBucket:
             )
         except exceptions.BaseError as error:
             raise StoreRefused(f"{url} cannot be used: {reason(str(error))}") from error
-        self._downloads: PlainDownloads | None = None
-        # obstore uses the configured proxies, and the store may be unreachable without them.
-        if isinstance(self._store, S3Store) and options.get("endpoint", "").startswith("http://") and not getproxies():
-            self._downloads = PlainDownloads(_signing(self._store))
 
     def put(self, name: str, chunks: Iterator[bytes], size: int) -> None:
         import obstore
@@ -114,12 +107,6 @@ class ObjectBucket:
     def stream(self, name: str, start: int, end: int) -> Iterator[memoryview]:
         import obstore
 
-        if self._downloads is not None:
-            for received in self._downloads.stream(name, start, end):
-                start += len(received)
-                yield received
-            if start == end:
-                return
         with translated(self._url):
             for chunk in obstore.get(self._store, name, options={"range": (start, end)}).stream(min_chunk_size=STREAMED_BYTES_MIN):
                 yield memoryview(chunk)
@@ -156,13 +143,6 @@ def _s3_store(url: str, **arguments: Any) -> S3Store:
     from obstore.store import S3Store
 
     return S3Store(urlsplit(url).netloc, prefix=S3Store.from_url(url).prefix, **arguments)
-
-
-def _signing(store: S3Store) -> Callable[[str], str]:
-    """Return a function that creates a presigned GET URL for an object."""
-    import obstore
-
-    return lambda name: obstore.sign(store, "GET", name, SIGNED_FOR)
 
 
 def _with_checksum(url: str, options: Mapping[str, str]) -> dict[str, str]:

@@ -24,7 +24,6 @@ from tests.support.s3_server import installed_servers, s3_server
 pytest.importorskip("obstore")
 pytest.importorskip("pyiceberg")
 from odradek.buckets.object_bucket import ObjectBucket
-from odradek.buckets.plain_downloads import PlainDownloads
 from odradek.tables.catalog import catalog_properties
 from odradek.tables.data_files import write_rows
 from odradek.tables.iceberg_table import IcebergTable
@@ -58,14 +57,10 @@ def test_segment_is_copied_to_s3_and_read_and_deleted(options: Mapping[str, str]
     check_segments_come_and_go(ObjectBucket("s3://archive/kafka", options))
 
 
-def test_download_that_breaks_off_is_finished_by_the_library(options: Mapping[str, str], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_range_of_an_object_is_streamed(options: Mapping[str, str]) -> None:
     bucket = ObjectBucket("s3://archive/kafka", options)
     bucket.put("a", iter([BATCHES]), len(BATCHES))
     assert b"".join(bucket.stream("a", 2, 12)) == BATCHES[2:12]
-
-    monkeypatch.setattr(PlainDownloads, "stream", lambda downloads, name, start, end: iter([BATCHES[start : start + 3]]))
-
-    assert [bytes(chunk) for chunk in bucket.stream("a", 2, 12)] == [BATCHES[2:5], BATCHES[5:12]]
     bucket.delete(["a"])
 
 
