@@ -25,11 +25,17 @@ from tests.system.interop.offered import all_commands, member, offered_by
 from tests.system.interop.picture import picture_of
 
 RELEASES: Final = Path(__file__).parent / "releases"
+# The releases in the order of their data formats, from format 1. An archive has the name of its release's commit.
+COMMITS: Final = ("da3825c", "4249aab", "862d266", "50a7646", "0b64167", "de978e4", "66cf36c", "d3b563c", "06beed3", "42a573f")
 SHOWN: Final = "shown.json"
 OFFERED: Final = "offered.json"
 METRICS_SETTING: Final = "odradek.metrics.listener"
 SECONDS_MAX: Final = 30
 GROUP_BY_PROTOCOL: Final = {"classic": "readers-classic", "consumer": "readers-consumer"}
+
+
+def commits_since(data_format: int) -> tuple[str, ...]:
+    return COMMITS[data_format - 1 :]
 
 
 def shown_by(bootstrap: str, *, node_id: int = 1) -> dict[str, Any]:

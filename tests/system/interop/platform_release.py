@@ -77,11 +77,15 @@ class Platform:
                     process.kill()
 
     @contextmanager
-    def up(self):
+    def nodes(self, options=""):
         settings = " ".join(f"--set {name}={value}" for name, value in SETTINGS.items())
-        ports = f"--port {self.port} --registry-port {self.registry_port} --connect-port {self.connect_port}"
-        with self.started(f"up --nodes 3 --data data {ports} {settings}") as process:
+        with self.started(f"up --nodes 3 --data data --port {self.port} {options} {settings}") as process:
             self.wait_for_ready_line(process)
+            yield
+
+    @contextmanager
+    def up(self):
+        with self.nodes(f"--registry-port {self.registry_port} --connect-port {self.connect_port}"):
             wait_until(lambda: is_serving(f"{self.registry}/subjects") and is_serving(f"{self.connect}/connectors"))
             yield
 
@@ -89,11 +93,12 @@ class Platform:
         """In earlier releases, which this class also runs, a service's line can precede that of the nodes."""
         assert any(self.bootstrap in line for line in process.stdout), "odradek up has exited"
 
-    def archive(self, path):
+    def archive(self, path, names=None):
+        """Archive the entries of the folder with these names, by default all."""
         path.parent.mkdir(exist_ok=True)
         with tarfile.open(path, "w:xz") as archive:
-            for entry in sorted(self.folder.iterdir()):
-                archive.add(entry, entry.name)
+            for name in sorted(names or os.listdir(self.folder)):
+                archive.add(self.folder / name, name)
 
     def values(self, topic):
         return output_of("consume", topic, "-e", "-b", self.bootstrap).encode().splitlines()

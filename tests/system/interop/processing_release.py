@@ -4,6 +4,7 @@
 
 The release leaves a share group with unfinished records, a Streams application on each state backend with unread repartition records,
 running SQL queries, and the offsets of a PostgreSQL CDC connector.
+Since format 10, it also leaves the input positions of the applications and queries, and a summary of the SQL commands.
 """
 
 import json
@@ -55,6 +56,9 @@ STATEMENTS = (
     "CREATE TABLE totals AS SELECT shop, SUM(price) AS total, COLLECT_LIST(id) AS ids FROM priced GROUP BY shop",
     "CREATE TABLE counts AS SELECT shop, COUNT(*) AS n FROM sales WINDOW TUMBLING (SIZE 1 MINUTE, GRACE PERIOD 1 HOUR) GROUP BY shop",
 )
+SUMMARY_TOPIC = "_confluent-ksql-default__command_summary"
+# A server writes a summary once 50 commands are obsolete.
+DROPPED_STREAM_COUNT = 35
 # The connector's stored position is in the first of these WAL segments, well past the end of a new server's WAL.
 STORED_WAL, LATER_WAL = "0/4000000", "0/5000000"
 
@@ -207,6 +211,14 @@ def _leave_running_queries(platform):
     platform.check_queries(STORED_SALES)
 
 
+def _leave_command_summary(platform):
+    with platform.sql() as sql:
+        for number in range(DROPPED_STREAM_COUNT):
+            sql.execute(f"CREATE STREAM dropped_{number} (id INT) WITH (KAFKA_TOPIC = 'sales', VALUE_FORMAT = 'JSON')")
+            sql.execute(f"DROP STREAM dropped_{number}")
+    eventually(lambda: any(log.stat().st_size for log in platform.folder.glob(f"data/{SUMMARY_TOPIC}-0/*.log")), True)
+
+
 def _leave_connector_offsets(platform):
     with items_database() as (server, database):
         advance_wal(database, STORED_WAL)
@@ -228,6 +240,7 @@ def main(checkout, name):
             _leave_connector_offsets(platform)
             _leave_streams_state(platform)
             _leave_running_queries(platform)
+            _leave_command_summary(platform)
         platform.archive(PROCESSING_RELEASES / f"{name}.tar.xz")
 
 

@@ -11,6 +11,7 @@ from tests.support.database_server import missing_reason
 from tests.support.odradek_node import SOURCE
 from tests.support.polling import eventually
 from tests.system.interop import processing_release as stored
+from tests.system.interop.keep_release import commits_since
 
 pytestmark = [pytest.mark.always, pytest.mark.timeout(400)]
 
@@ -46,6 +47,18 @@ def test_streams_continues_from_local_state_and_then_from_changelogs(platform, b
         platform.add_sales(range(count + 1, count + 10))
         with platform.application(backend):
             platform.check_application(backend, count + 10)
+
+
+@pytest.mark.parametrize("commit", commits_since(data_format=10))
+def test_streams_continues_at_its_stored_positions_when_its_group_is_gone(commit, tmp_path):
+    unpack(stored.PROCESSING_RELEASES / f"{commit}.tar.xz", tmp_path)
+    platform = stored.Processing(SOURCE, tmp_path)
+    with platform.up():
+        platform.run(f"group delete totals-sqlite --force --yes -b {platform.bootstrap}")
+        platform.add_sales([stored.STORED_SALES])
+
+        with platform.application("sqlite"):
+            platform.check_application("sqlite", stored.STORED_SALES + 1)
 
 
 def test_sql_replays_the_command_topic_and_its_queries_continue(platform):
