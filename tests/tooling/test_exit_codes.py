@@ -1,6 +1,6 @@
 """Commands exit as in the last release against a dead, a denied and a damaged cluster.
 
-Each sample runs one part, with the first example of each command. `python -m tools.check_release COMMIT --exit-codes` runs all examples.
+Each part runs the first example of each command. `python -m tools.check_release COMMIT --exit-codes` runs all examples.
 """
 
 import socket
@@ -8,7 +8,8 @@ import subprocess
 
 import pytest
 
-from tools.check_release import LAST_RELEASE, PROJECT, corrected_exit_codes, unpack_source
+from tools import check_release
+from tools.check_release import LAST_RELEASE, PROJECT, compared_lines, corrected_exit_codes, unpack_source
 from tools.exit_codes import comparison, runner
 from tools.exit_codes.lines import NEEDED_SERVICES, Line
 
@@ -31,7 +32,7 @@ def test_commands_keep_the_exit_codes_of_the_last_release(part, tmp_path):
         pytest.skip("the checkout lacks the commit of the release")
     release = unpack_source(LAST_RELEASE, tmp_path)
     kind, is_selected = PARTS[part]
-    lines = [line for line in comparison.lines_of_source(release) if is_selected(line) and not line.is_second_example]
+    lines = [line for line in compared_lines(release) if is_selected(line) and not line.is_second_example]
     assert lines
 
     assert comparison.differences(release, SOURCE, kind, lines, corrected_exit_codes()) == {}
@@ -49,6 +50,14 @@ def test_only_a_difference_that_recurs_and_is_not_listed_is_reported(monkeypatch
     found = comparison.differences(PROJECT / "release", SOURCE, "dead", lines, [comparison.Difference("dead", "corrected", "1", "0")])
 
     assert list(found) == [comparison.Difference("dead", "regressed", "1", "0")]
+
+
+def test_removed_commands_are_not_compared(monkeypatch):
+    kept, removed = Line("dlq list", "dlq list orders", ""), Line("connect dlq list", "connect dlq list orders", "")
+    monkeypatch.setattr(check_release, "lines_of_source", lambda source: [kept, removed])
+    monkeypatch.setattr(check_release, "deliberate_removals", lambda: {"flags of connect dlq list", "flags of dlq list: --limit"})
+
+    assert compared_lines(SOURCE) == [kept]
 
 
 def test_line_ends_before_it_connects_to_a_port_that_is_not_the_clusters():

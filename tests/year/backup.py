@@ -20,9 +20,8 @@ class Backup:
 
     def check(self):
         """Wait for a base of the last day, and for the expiry that follows it."""
-        if self._deployment.has_backup:
-            self._deployment.wait_until(lambda: now_ms() - max(self._base_times_ms(), default=0) < DAY_S * 1_000, "a base of the backup")
-            self._deployment.wait_until(lambda: len(self._base_times_ms()) <= BASES_MAX, "the expiry of the backup's old bases")
+        self._deployment.wait_until(lambda: now_ms() - max(self._base_times_ms(), default=0) < DAY_S * 1_000, "a base of the backup")
+        self._deployment.wait_until(lambda: len(self._base_times_ms()) <= BASES_MAX, "the expiry of the backup's old bases")
 
     def _base_times_ms(self):
         bucket = self._deployment.bucket

@@ -72,8 +72,6 @@ class Deployment:
         self.ports |= {name: free_port() for name in (*SERVICES, "psql")}
         self.security = disk / "data.security"
         self.bucket = disk / "backup"
-        # The last release has no backup.
-        self.has_backup = False
         self.client = {"bootstrap.servers": ",".join(f"{HOST}:{self.ports[node]}" for node in self.nodes)}
         self.done_jobs = directory / "done-jobs.txt"
         self.login = None
@@ -100,8 +98,7 @@ class Deployment:
             options += ["--set", f"{name}={value}"]
         if self.is_secured:
             options.append("--secure")
-        if self.has_backup:
-            options += ["--backup-to", self.bucket]
+        options += ["--backup-to", self.bucket]
         ready_count = self.log("up").count("REST proxy is ready")
         self._spawn("up", "-m", "odradek", "up", *options)
         self.wait_until(lambda: self.log("up").count("REST proxy is ready") > ready_count, "the start")
@@ -274,7 +271,6 @@ class Deployment:
             try:
                 return self._execute(statement)
             except psycopg.DatabaseError as error:
-                # The last release has no SQLSTATE for this.
                 if "did not answer in time" not in str(error) or self._sql_timeout_count == SQL_TIMEOUTS_MAX:
                     raise
                 self._sql_timeout_count += 1

@@ -36,7 +36,7 @@ class Events:
             deployment.stop_child(name)
         self._shop.write()
         deployment.stop_child("up")
-        deployment.source, deployment.has_backup = self._current_source, True
+        deployment.source = self._current_source
         deployment.start()
         self._shop.write()
         self._shop.check()

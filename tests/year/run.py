@@ -53,7 +53,6 @@ class Run(ExitStack):
             database = self.enter_context(DatabaseServer("postgresql"))
         path = self.enter_context(disk.mounted(directory / "disk"))
         self._deployment = deployment = Deployment(directory, path, first_source, nodes=nodes, is_secured=options.secure)
-        deployment.has_backup = first_source == source
         self.callback(deployment.kill)
         deployment.start_platform()
         self._shop = self.enter_context(Shop(deployment, database, random.Random(f"shop {options.seed}")))

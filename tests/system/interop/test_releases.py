@@ -1,4 +1,4 @@
-"""Released is released: directories that earlier releases have left are served whole, and what programs rely on is there.
+"""The data directory of every release is served whole, and the interface of the last release is still there.
 
 `keep_release.py` makes the archives: each is of a node that was killed, with what it showed a moment before.
 """
@@ -6,6 +6,8 @@
 from __future__ import annotations
 
 import json
+import tarfile
+from fnmatch import fnmatch
 from pathlib import Path
 from typing import Any
 
@@ -17,9 +19,10 @@ from tests.support.metadata_propagation import listed_brokers
 from tests.support.odradek_node import SOURCE, OdradekNode, free_port
 from tests.support.polling import wait_until
 from tests.system.integration.cluster.test_up_cluster import START_S_MAX, running_up
-from tests.system.interop.keep_release import METRICS_SETTING, OFFERED, RELEASES, SHOWN, shown_by
+from tests.system.interop.keep_release import COMMITS, METRICS_SETTING, OFFERED, RELEASES, SHOWN, shown_by
 from tests.system.interop.offered import offered_by
 from tests.system.interop.rich_scenario import LASTING_SETTINGS
+from tools.check_release import LAST_RELEASE, deliberate_removals
 
 pytestmark = pytest.mark.always
 
@@ -96,9 +99,30 @@ def test_data_of_a_release_are_served_whole_and_get_replicas_when_the_node_grows
             assert without_raised_minimum(without_internals(shown_by(third, node_id=3))) == without_raised_minimum(shown)
 
 
-@EACH_RELEASE
-def test_commands_flags_keys_settings_and_metrics_of_a_release_are_still_there(archive: Path, tmp_path: Path) -> None:
-    offered = unpacked(archive, tmp_path, OFFERED)
+def test_every_part_has_an_archive_of_the_last_release() -> None:
+    folders = [RELEASES, *(path for path in RELEASES.iterdir() if path.is_dir())]
+
+    assert LAST_RELEASE.startswith(COMMITS[-1])
+    assert [folder.name for folder in folders if not (folder / f"{COMMITS[-1]}.tar.xz").exists()] == []
+
+
+@pytest.mark.parametrize(
+    ("part", "pattern"),
+    [
+        ("link", "generated/standby-link.key"),
+        ("processing", "data/totals-*-__positions-changelog-0/*.log"),
+        ("processing", "data/*_command_summary-0/*.log"),
+        ("sources", "data.sql/*_view-rows/*.state"),
+    ],
+)
+def test_last_release_has_stored_the_files_of_format_10(part: str, pattern: str) -> None:
+    """The services also start without most of these files, so a recording that lacks one would pass their tests."""
+    with tarfile.open(RELEASES / part / f"{COMMITS[-1]}.tar.xz") as archive:
+        assert any(member.size > 0 and fnmatch(member.name, pattern) for member in archive)
+
+
+def test_commands_flags_keys_settings_and_metrics_of_the_last_release_are_still_there(tmp_path: Path) -> None:
+    offered = unpacked(RELEASES / f"{COMMITS[-1]}.tar.xz", tmp_path, OFFERED)
     metrics_port = free_port()
     node = OdradekNode(tmp_path, SETTINGS | {METRICS_SETTING: str(metrics_port)})
     node.start()
@@ -106,9 +130,11 @@ def test_commands_flags_keys_settings_and_metrics_of_a_release_are_still_there(a
         now = offered_by(SOURCE, node.bootstrap, metrics_port, node.data_directory, offered["flags"])
     finally:
         node.kill()
-    assert {
-        f"{kind} of {name}": gone
-        for kind, noted in offered.items()
-        for name, those in noted.items()
-        if (gone := set(those) - set(now[kind].get(name, ())))
-    } == {}
+    gone = set()
+    for kind, items_by_owner in offered.items():
+        for owner, items in items_by_owner.items():
+            if owner in now[kind]:
+                gone |= {f"{kind} of {owner}: {item}" for item in items if item not in now[kind][owner]}
+            else:
+                gone.add(f"{kind} of {owner}")
+    assert sorted(gone - deliberate_removals()) == []

@@ -11,9 +11,6 @@ import pytest
 from confluent_kafka import Consumer, KafkaException, Producer
 
 from odradek.base.identifiers import TopicPartition
-from odradek.broker.quorum.stopped_node import read_stored_metadata
-from odradek.cli.main import main
-from odradek.storage.files.filesystem import RealFileSystem
 from tests.support.reference_kafka import KAFKA_VERSION, PREVIOUS_KAFKA_VERSION, java_command, missing_reason, short_run
 from tests.system.integration.account import verdict_on
 from tests.system.integration.load import PRODUCER_KINDS, Load
@@ -22,8 +19,6 @@ from tests.system.integration.reading import read_everything
 from tests.system.interop.mixed_cluster import PATIENCE_S, MixedCluster
 from tools.check_release import LAST_RELEASE
 
-# 0.4.0 has the feature levels of Kafka 4.3.
-RELEASE_WITH_LOWER_LEVELS = "66cf36cc"
 SETTINGS = {"min.insync.replicas": "2", "offsets.topic.num.partitions": "3", "transaction.state.log.num.partitions": "3"}
 TOPICS = ("load", "transactions", "__consumer_offsets", "__transaction_state")
 
@@ -64,7 +59,7 @@ class PreviousReplaceableNode(ReplaceableNode):
 
 
 class UpgradedNode(NodeProcess):
-    """A node that an earlier release formats and that either release runs. That release's source is next to the node's directory."""
+    """A node that the last release formats and that either release runs. That release's source is next to the node's directory."""
 
     is_upgraded = False
 
@@ -144,52 +139,6 @@ def test_upgrade_of_the_last_release_under_load(tmp_path: Path) -> None:
         first, second, third = cluster.nodes.values()
         # The second node is upgraded, downgraded and upgraded again.
         change_under_load(cluster, [node.replace for node in (first, second, second, second, third)])
-
-
-@pytest.mark.slow
-@pytest.mark.timeout(900)
-def test_upgrade_keeps_the_feature_levels_until_they_are_raised(tmp_path: Path, capsys) -> None:
-    """Node 4 is retired before the upgrade, and leaves its controller registration behind."""
-    unpack_source(RELEASE_WITH_LOWER_LEVELS, tmp_path)
-    settings = SETTINGS | {"broker.session.timeout.ms": "6000"}
-    with MixedCluster(tmp_path, dict.fromkeys((1, 2, 3, 4), UpgradedNode), settings, is_dynamic=True) as cluster:
-        cluster.wait_until_registered()
-
-        def run(*words):
-            capsys.readouterr()
-            return main([*words, "-b", cluster.addresses[1]])
-
-        def levels():
-            assert run("feature", "list", "-o", "json") == 0
-            level_by_name = {row["feature"]: row["level"] for row in map(json.loads, capsys.readouterr().out.splitlines())}
-            return level_by_name["metadata.version"], level_by_name["share.version"]
-
-        def can_raise_levels():
-            return run("feature", "set", "metadata.version=33", "share.version=2", "--yes") == 0
-
-        def check_levels_are_kept():
-            assert not can_raise_levels()
-            assert levels() == (30, 1)
-
-        def raise_levels():
-            assert levels() == (30, 1)
-            cluster.wait_until(can_raise_levels, "the departed controller is ignored")
-            cluster.wait_until(lambda: levels() == (33, 2), "node 1 has the new levels")
-
-        for node_id in (2, 3):
-            cluster.wait_until(
-                lambda node_id=node_id: run("quorum", "add-voter", str(node_id), cluster.controllers[node_id], "--yes") == 0, "a new voter"
-            )
-        cluster.nodes.pop(4).stop()
-        del cluster.addresses[4]
-        cluster.wait_until(lambda: run("broker", "remove", "4", "--yes") == 0, "node 4 is removed")
-        first, second, third = cluster.nodes.values()
-        # The second node is upgraded, downgraded and upgraded again.
-        upgrades = [first.replace, second.replace, second.replace, check_levels_are_kept, second.replace, third.replace]
-        change_under_load(cluster, [*upgrades, raise_levels])
-
-        third.stop()
-        assert sorted(read_stored_metadata(RealFileSystem(), str(third.data)).image.cluster.controllers) == [1, 2, 3]
 
 
 def change_under_load(cluster, changes):

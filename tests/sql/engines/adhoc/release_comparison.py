@@ -1,8 +1,6 @@
-"""Runs generated ad hoc queries here and in an earlier release, and compares rows, column names, types and the presence of warnings.
+"""Runs generated ad hoc queries here and in the last release, and compares rows, column names, types and the presence of warnings.
 
 python -m tests.sql.engines.adhoc.release_comparison RELEASE/.venv/bin/python [COUNT [SEED]]
-
-Known difference from releases without DuckDB: their CORR and variances had larger rounding errors, such as 1e-25 for a variance of 0.
 DuckDB may also skip an expression whose value cannot affect the result, which omits that expression's warning.
 Before 0.2.0, LEN and SUBSTRING counted an emoji as two characters under standard rules too.
 """
