@@ -1,5 +1,5 @@
 from odradek.base.source_finder import choose_module_kind
 
-__version__ = "0.7.0"
+__version__ = "0.8.0"
 
 choose_module_kind()

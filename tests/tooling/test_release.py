@@ -33,8 +33,8 @@ def test_package_chart_and_docs_name_the_same_release(capsys):
 
     assert {metadata.version("odradek"), chart["version"], chart["appVersion"], reported["version"]} == {__version__}
     assert reported["data_format"] == DATA_FORMAT
-    assert f"## {__version__}\n\nData format {DATA_FORMAT}." in text_of("CHANGELOG.md")
-    assert f"\n| {DATA_FORMAT} | " in text_of("docs/reference/upgrade.md")
+    assert f"## {__version__}\n\nData format {DATA_FORMAT}.\n\n### Breaking changes\n" in text_of("CHANGELOG.md")
+    assert f"\n| {DATA_FORMAT} | " in text_of("docs/upgrade.md")
 
 
 @pytest.mark.parametrize(("recorded", "expected"), [("50a76464", "50a76464"), ("$Format:%H$", "unknown")])

@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 from typing import Final
 
-# Raise this when a release stores something that the previous one cannot read, and add it to docs/reference/upgrade.md.
+# Raise this when a release stores something that the previous one cannot read, and add it to docs/upgrade.md.
 DATA_FORMAT: Final = 10
 UNKNOWN_COMMIT: Final = "unknown"
 
