@@ -20,7 +20,7 @@ from odradek.cli.entry import Entry
 from odradek.cli.main import argument_parser, main
 from odradek.cli.problems import ExitCode
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.errors import DeadlinePassed
+from odradek.client.errors import OperationTimedOut
 from tests.cli.conftest import Shell
 from tests.support.cluster_work import ClusterWork
 
@@ -155,11 +155,11 @@ def test_watched_report_repeats_until_an_interrupt(shell: Shell, monkeypatch: py
 
 
 def test_watching_continues_while_the_cluster_is_unreachable(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
-    outcomes: list[Report | DeadlinePassed] = [Report(["before"]), DeadlinePassed("not done within 5 s"), Report(["after"])]
+    outcomes: list[Report | OperationTimedOut] = [Report(["before"]), OperationTimedOut("not done within 5 s"), Report(["after"])]
 
     async def report(admin: AdminClient) -> Report:
         outcome = outcomes.pop(0)
-        if isinstance(outcome, DeadlinePassed):
+        if isinstance(outcome, OperationTimedOut):
             raise outcome
         return outcome
 

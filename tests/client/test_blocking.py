@@ -10,7 +10,7 @@ import pytest
 
 from odradek.base.identifiers import TopicPartition
 from odradek.client.blocking import Consumer, Producer
-from odradek.client.errors import ClientError, Refused
+from odradek.client.errors import BrokerError, ClientError
 from odradek.testing import Kafka
 
 
@@ -44,7 +44,7 @@ def test_transaction_of_a_block_counts_as_a_whole() -> None:
             with suppress(ZeroDivisionError), producer.transaction():
                 producer.send(topic, "aborted").result(20)
                 raise ZeroDivisionError
-            with pytest.raises(Refused, match="INVALID_RECORD"), kafka.faults.fail("Produce", "INVALID_RECORD"), producer.transaction():
+            with pytest.raises(BrokerError, match="INVALID_RECORD"), kafka.faults.fail("Produce", "INVALID_RECORD"), producer.transaction():
                 producer.send(topic, "refused when it is committed")
             with producer.transaction():
                 producer.send(topic, "committed")

@@ -15,7 +15,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.consumer.position_finder import NoOffset
-from odradek.client.errors import ClientError, Refused
+from odradek.client.errors import BrokerError, ClientError
 from odradek.client.producer.producer import BufferFull, Producer
 from tests.support.node_in_process import NodeInProcess
 
@@ -381,7 +381,7 @@ def test_wrong_use_is_refused_in_a_sentence(address: str, topic: str) -> None:
                 producer.send("not-there-yet", "x", headers={"cups": 2})  # type: ignore[dict-item]
             with pytest.raises(ClientError, match="has partitions 0 to 3, not -1"):
                 await producer.send(topic, "x", partition=-1)
-            with pytest.raises(Refused, match="INVALID_TOPIC_EXCEPTION"):
+            with pytest.raises(BrokerError, match="INVALID_TOPIC_EXCEPTION"):
                 await producer.send("no/topic", "x")
         async with Consumer(address, {"auto.offset.reset": "none"}) as consumer:
             with pytest.raises(Misuse, match=r"group\.id"):

@@ -80,22 +80,21 @@ def test_metrics_count_the_records_that_a_transformation_filters_out(worker):
     wait_until(lambda: 'dropped_total{connector="none",task="0",reason="filtered"} 5' in httpx.get(f"{worker.url}/metrics").text)
 
 
-def test_former_names_of_the_connector_api_work():
-    class Former(SourceConnector[NoSettings]):
-        goes_on_exactly = True
-
+def test_divide_and_tries_letters_still_work():
+    class Dividing(SourceConnector[NoSettings]):
         @classmethod
         async def divide(cls, settings, task_count_max):
             return [*await super().divide(settings, task_count_max), {"second": "yes"}]
 
-        @classmethod
-        def offset_complaint(cls, partition, offset):
-            return super().offset_complaint(partition, offset) or cls.__name__
+    class Derived(Dividing):
+        pass
 
-    class Derived(Former):
-        supports_exactly_once = False
-
-    assert (Former.supports_exactly_once, Derived.goes_on_exactly) == (True, False)
     assert asyncio.run(Derived.task_configs(NoSettings(), 2)) == [{}, {"second": "yes"}]
-    assert Derived.validate_offset({}, None) == "Derived"
     assert SinkRun({}, tries_letters=True).is_dlq_retry
+
+
+@pytest.mark.parametrize(("override", "name"), [("goes_on_exactly", "supports_exactly_once"), ("offset_complaint", "validate_offset")])
+def test_override_that_the_worker_would_ignore_is_rejected(override, name):
+    mixin = type("Mixin", (), {override: False})
+    with pytest.raises(TypeError, match=f"Ticks defines {override}.*rename it to {name}"):
+        type("Ticks", (mixin, SourceConnector), {})

@@ -9,8 +9,7 @@ import pytest
 from odradek.cli.main import main
 from odradek.connect.core.setting_findings import findings_of
 from odradek.connect.plugin.catalog import BUILT_IN, Catalog
-from odradek.connect.plugin.connector import SinkConnector
-from odradek.connect.plugin.settings import NoSettings, definitions_of
+from odradek.connect.plugin.settings import definitions_of
 from odradek.connect.transforms.chain import chain_settings
 from tests.connect.worker_server import WorkerServer
 from tests.support.odradek_node import free_port
@@ -58,13 +57,6 @@ def test_no_setting_is_in_two_classes(name):
     connector = Catalog.installed().find(name)
     names = [*(one.name for one in definitions_of(connector.settings_class)), *connector.ignored_settings, *connector.unsupported_settings]
     assert sorted(names) == sorted(set(names))
-
-
-def test_inert_is_an_alias_of_ignored_settings():
-    class Released(SinkConnector[NoSettings]):
-        inert = {"a": "reason"}  # noqa: RUF012
-
-    assert findings_of(Released, {"a": "1"}, ()).warnings == {"a": "a has no effect: reason"}
 
 
 def test_commands_print_warnings_and_reject_unsupported_settings(broker, tmp_path, capsys):

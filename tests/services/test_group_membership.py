@@ -14,7 +14,7 @@ from odradek.client.connection.core.address import parse_addresses
 from odradek.client.connection.node_pool import NodePool
 from odradek.client.connection.requester import Requester
 from odradek.client.consumer.group_coordinator import ELSEWHERE, GroupCoordinator
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 from odradek.protocol.messages.join_group import JoinGroupResponse
 from odradek.services import group_membership
 from odradek.services.group_membership import GroupTerms, ServiceMember
@@ -41,7 +41,7 @@ async def joined(one: ServiceMember, name: bytes) -> bytes:
     while True:
         try:
             return await one.join(lambda: name, share)
-        except Refused as error:
+        except BrokerError as error:
             # A broker that has just started is no coordinator yet.
             if error.code not in ELSEWHERE:
                 raise

@@ -14,7 +14,7 @@ from collections.abc import Callable, Coroutine, Mapping, Sequence
 
 from odradek.base.error_codes import ErrorCode
 from odradek.client.admin.core.topic_calls import NewTopic
-from odradek.client.errors import ClientError, Refused
+from odradek.client.errors import BrokerError, ClientError
 from tests.simulator.checkers.handed_out import HandedOut
 from tests.simulator.checkers.transaction_operations import Isolation, Place
 from tests.simulator.clients.group_members import GroupProtocol
@@ -178,4 +178,4 @@ class _Run:
 
 
 def _is_there(error: ClientError | None) -> bool:
-    return error is None or (isinstance(error, Refused) and error.code == ErrorCode.TOPIC_ALREADY_EXISTS)
+    return error is None or (isinstance(error, BrokerError) and error.code == ErrorCode.TOPIC_ALREADY_EXISTS)

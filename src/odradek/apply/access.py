@@ -15,7 +15,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.client.admin.core.acl_calls import CreateAcls, DeleteAcls, exact_filter
 from odradek.client.admin.core.credential_calls import MECHANISM_BY_NAME
 from odradek.client.admin.core.quota_calls import QuotaEntity
-from odradek.client.errors import ClientError, MechanismNotSupported, Refused
+from odradek.client.errors import BrokerError, ClientError, MechanismNotSupported
 from odradek.controller.topic_names import topic_name_complaint
 from odradek.security.acl import WILDCARD, Acl, AclOperation, PatternType, Permission, ResourceKind
 from odradek.security.escalation import escalation_warning
@@ -88,7 +88,7 @@ def plan_acls(plan: Plan, cluster: Cluster, folder: Folder) -> None:
     """Denials are added first and removed last, so that no step allows what both the old and the new ACLs deny."""
     try:
         existing = set(cluster.run(cluster.admin.acls.list()))
-    except Refused as error:
+    except BrokerError as error:
         if error.code != ErrorCode.SECURITY_DISABLED:
             raise
         reason = "this cluster has no authorizer, so all operations are allowed"

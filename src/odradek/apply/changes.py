@@ -11,7 +11,7 @@ from odradek.apply.errors import ApplyError, as_apply_error
 from odradek.apply.options import NoProgress, Progress
 from odradek.apply.results import PlannedChange, PlanResult
 from odradek.base.errors import ExplainedError
-from odradek.client.errors import ClientError, Refused
+from odradek.client.errors import BrokerError, ClientError
 from odradek.reassignment.errors import OperationFailed
 from odradek.schema.parsed_schema import InvalidSchema
 from odradek.security.acl import Acl
@@ -109,7 +109,7 @@ class Plan:
             self.problems.append(as_apply_error(failure))
         except OperationFailed as error:
             self.reject(str(error), error.why, error.help_line)
-        except (Refused, RegistryRefused, SubjectError, InvalidSchema) as error:
+        except (BrokerError, RegistryRefused, SubjectError, InvalidSchema) as error:
             self.reject(f"{location}: {error}")
 
     def raise_problems(self) -> None:

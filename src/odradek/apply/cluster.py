@@ -23,7 +23,7 @@ from odradek.client.connection.core.address import parse_addresses
 from odradek.client.connection.core.cluster import TopicDescription
 from odradek.client.connection.core.keyed_call import Call, K, Outcomes, V
 from odradek.client.connection.secure_connector import credentials
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 from odradek.client.runtime.loop_time import RealTimeLoop
 from odradek.config.client.context_settings import BOOTSTRAP_SERVERS, CONNECT_URL, registry_client_name
 from odradek.protocol.message import Message
@@ -97,7 +97,7 @@ class Cluster:
     def has_authorizer(self) -> bool:
         try:
             self.run(self.admin.acls.list(AclFilter(resource=ResourceKind.CLUSTER)))
-        except Refused as error:
+        except BrokerError as error:
             if error.code not in (ErrorCode.SECURITY_DISABLED, ErrorCode.CLUSTER_AUTHORIZATION_FAILED):
                 raise
             return error.code != ErrorCode.SECURITY_DISABLED
@@ -125,11 +125,11 @@ class Cluster:
         allowed = self.run(self.admin.acls.topic_operations(topics))
         return {topic for topic in topics if operation not in allowed[topic]}
 
-    def rejections(self, dry_run: Outcomes[K, V]) -> dict[K, Refused]:
+    def rejections(self, dry_run: Outcomes[K, V]) -> dict[K, BrokerError]:
         """Return the errors of a dry run. With `read_only`, a denial is not one. Raises any error that is not a broker's response."""
         found = {}
         for key, error in dry_run.refused.items():
-            if not isinstance(error, Refused):
+            if not isinstance(error, BrokerError):
                 raise error
             is_denial = error.code in (ErrorCode.TOPIC_AUTHORIZATION_FAILED, ErrorCode.CLUSTER_AUTHORIZATION_FAILED)
             if not (is_denial and self.options.read_only):
@@ -215,4 +215,4 @@ def open_cluster(target: Target, options: Options, progress: Progress) -> Iterat
 def require_described(topic: str, error_code: int) -> None:
     """Check a topic's error code from a metadata response."""
     if error_code != ErrorCode.NONE:
-        raise ApplyError(f'topic "{topic}" cannot be described: {Refused(error_code)}')
+        raise ApplyError(f'topic "{topic}" cannot be described: {BrokerError(error_code)}')

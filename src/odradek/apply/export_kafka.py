@@ -17,7 +17,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.client.admin.core.config_calls import Resource
 from odradek.client.admin.core.topic_calls import TopicSetting
 from odradek.client.connection.core.cluster import TopicDescription
-from odradek.client.errors import Refused, UnsupportedByBroker
+from odradek.client.errors import BrokerError, UnsupportedByBroker
 from odradek.config.resource_type import CLUSTER_DEFAULT, ConfigSource, ResourceType
 from odradek.security.acl import OPERATIONS, WILDCARD, Acl, AclOperation, PatternType, Permission, ResourceKind
 from odradek.security.quota_sentences import number, subject
@@ -44,7 +44,7 @@ def export_topics(folder: ExportedFolder, cluster: Cluster, added: Collection[st
     names = [name for name in topics if name not in internal]
     settings = cluster.run(cluster.admin.topic_settings(names))
     for error in settings.refused.values():
-        if not isinstance(error, Refused) or error.code != ErrorCode.TOPIC_AUTHORIZATION_FAILED:
+        if not isinstance(error, BrokerError) or error.code != ErrorCode.TOPIC_AUTHORIZATION_FAILED:
             raise error
     folder.omit("topics", "you may not read their settings", settings.refused)
     readable = [name for name in names if name in settings.done]
@@ -70,7 +70,7 @@ def export_access(folder: ExportedFolder, cluster: Cluster) -> None:
     for kind, read in (("users", _users), ("acls", _acls), ("quotas", _quotas)):
         try:
             folder.add_section(kind, read(folder, cluster))
-        except Refused as error:
+        except BrokerError as error:
             if error.code == ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
                 folder.notes.append(f"the {kind} are missing, because you may not list them")
             elif error.code != ErrorCode.SECURITY_DISABLED:
@@ -143,13 +143,13 @@ def note_cluster_settings(folder: ExportedFolder, cluster: Cluster) -> None:
     for kind, what in ((ResourceType.GROUP, "the settings of groups"), (ResourceType.CLIENT_METRICS, "client metrics subscriptions")):
         try:
             resources = cluster.run(cluster.admin.settings.list(kind))
-        except Refused, UnsupportedByBroker:
+        except BrokerError, UnsupportedByBroker:
             folder.notes.append(f"{what} are omitted, and this cluster does not list them")
         else:
             folder.omit(what, _NOT_DEFINABLE, [resource.name for resource in resources])
     try:
         tokens = cluster.run(cluster.admin.tokens.list())
-    except Refused, UnsupportedByBroker:
+    except BrokerError, UnsupportedByBroker:
         # The cluster or this connection has no delegation tokens.
         return
     folder.omit("the delegation tokens of users", _NOT_DEFINABLE, {token.owner for token in tokens})

@@ -12,7 +12,7 @@ from odradek.base.units import bytes_text
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.admin.core.offset_calls import UNKNOWN_OFFSET
 from odradek.client.connection.core.cluster import TopicDescription
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 from odradek.protocol.messages.create_topics import CreatableTopic, CreateTopicsRequest, CreateTopicsResponse
 
 _COMPACTION_DELAYS: Final = ("min.compaction.lag.ms", "delete.retention.ms")
@@ -94,6 +94,6 @@ def _partition_sizes(cluster: Cluster, topic: TopicDescription) -> list[int] | N
         led = [TopicPartition(topic.name, index) for index, one in topic.partitions.items() if one.leader_id == leader_id]
         try:
             sizes |= cluster.run(cluster.admin.replica_sizes(leader_id, led, timeout_s=cluster.timeout_s))
-        except Refused:
+        except BrokerError:
             return None
     return list(sizes.values()) if len(sizes) == len(topic.partitions) else None

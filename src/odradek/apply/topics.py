@@ -21,7 +21,7 @@ from odradek.base.suggestions import did_you_mean
 from odradek.client.admin.core.topic_calls import DEFAULT, AlterTopicSettings, NewTopic, TopicSetting
 from odradek.client.connection.core.cluster import TopicDescription
 from odradek.client.connection.core.keyed_call import Outcomes, V
-from odradek.client.errors import ClientError, Refused
+from odradek.client.errors import BrokerError, ClientError
 from odradek.config.topic.table import TOPIC_SETTINGS
 from odradek.config.topic.validation_note import validation_notes
 from odradek.security.acl import AclOperation, ResourceKind
@@ -113,7 +113,7 @@ def _purposes(uses: Sequence[Use]) -> list[str]:
     return sorted({f"it {use.purpose}" for use in uses})
 
 
-def _rejection(name: str, topic: Topic, error: Refused) -> ApplyError:
+def _rejection(name: str, topic: Topic, error: BrokerError) -> ApplyError:
     if error.code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
         return ApplyError(f"{topic.node.location}: topic {name}: {error}", help_line="if the folder grants you this, apply its ACLs first")
     setting = _invalid_setting(topic) if error.code in (ErrorCode.INVALID_CONFIG, ErrorCode.INVALID_REQUEST) else None

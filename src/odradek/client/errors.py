@@ -121,9 +121,3 @@ class TransactionAborted(ClientError):
     """The transaction was aborted, or has to be. Its work can be repeated in a new transaction."""
 
     retriable = True
-
-
-# Released names.
-DeadlinePassed = OperationTimedOut
-NoBrokerReached = NoBrokersAvailable
-Refused = BrokerError

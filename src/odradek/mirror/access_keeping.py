@@ -8,7 +8,7 @@ from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 from odradek.mirror.core.access import OF_TOPICS, entries_for_copies, may_be_copied
 from odradek.mirror.core.flow import Flow
 from odradek.security.acl import WILDCARD, Acl, AclFilter, PatternType, ResourceKind
@@ -46,7 +46,7 @@ class AccessKeeping:
             self._wanted = wanted
             if missing := wanted - present:
                 await self._target.acls.create(sorted(missing, key=str))
-        except Refused as error:
+        except BrokerError as error:
             # A cluster without an authorizer has no ACLs to copy, and cannot store any.
             if error.code != ErrorCode.SECURITY_DISABLED and self._told != str(error):
                 self._told = str(error)

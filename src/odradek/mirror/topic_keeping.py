@@ -11,7 +11,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.topic_calls import NewTopic
-from odradek.client.errors import BrokerError, ClientError, Refused
+from odradek.client.errors import BrokerError, ClientError
 from odradek.mirror.core.flow import Flow
 from odradek.mirror.core.topic_changes import TopicState, topic_changes
 from odradek.mirror.reading import topic_id_of
@@ -121,7 +121,7 @@ class TopicKeeping:
 
     def _tell(self, what: str, refused: Mapping[str, ClientError], advice: str = "") -> None:
         for name, error in refused.items():
-            if isinstance(error, Refused) and error.code == ErrorCode.TOPIC_ALREADY_EXISTS:
+            if isinstance(error, BrokerError) and error.code == ErrorCode.TOPIC_ALREADY_EXISTS:
                 # Another mirror created the topic first. The next refresh finds it.
                 continue
             self._tell_once(name, f"it {what}: {error}{advice}")
@@ -141,5 +141,5 @@ async def ready_internal(admin: AdminClient, names: Collection[str], *, partitio
     replicas = min(len((await admin.describe_cluster()).brokers), 3)
     new = NewTopic(partitions, replicas, {"cleanup.policy": "compact"})
     for error in (await admin.create_topics(dict.fromkeys(names, new))).refused.values():
-        if not isinstance(error, Refused) or error.code != ErrorCode.TOPIC_ALREADY_EXISTS:
+        if not isinstance(error, BrokerError) or error.code != ErrorCode.TOPIC_ALREADY_EXISTS:
             raise error

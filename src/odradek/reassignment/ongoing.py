@@ -14,7 +14,7 @@ from odradek.client.admin.core.replica_calls import Replica
 from odradek.client.admin.replica_layout import ongoing_moves
 from odradek.client.admin.replica_mover import loss_by_cancelling, replica_sizes
 from odradek.client.connection.core.cluster import NO_LEADER
-from odradek.client.errors import ClientError, Refused
+from odradek.client.errors import BrokerError, ClientError
 
 
 @final
@@ -60,7 +60,7 @@ async def cancel_moves(
     for partition in partitions:
         found = cluster.partition(partition)
         if partition not in reassignments or found is None:
-            failed[partition] = Refused(ErrorCode.NO_REASSIGNMENT_IN_PROGRESS)
+            failed[partition] = BrokerError(ErrorCode.NO_REASSIGNMENT_IN_PROGRESS)
         elif error := loss_by_cancelling(reassignments[partition], found.in_sync_ids):
             failed[partition] = error
     if is_dry_run:

@@ -28,7 +28,7 @@ from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
-from odradek.client.errors import ClientError, OperationTimedOut, Refused
+from odradek.client.errors import BrokerError, ClientError, OperationTimedOut
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.producer.producer import Producer
 
@@ -79,7 +79,7 @@ async def prepared(admin: AdminClient, plan: TopicPlan, *, holds: str, log: logg
     new = NewTopic(plan.partitions, min(plan.replicas, brokers), {**plan.settings, POLICY: COMPACT})
     try:
         (await admin.create_topics({plan.name: new})).single()
-    except Refused as error:
+    except BrokerError as error:
         if error.code != ErrorCode.TOPIC_ALREADY_EXISTS:
             raise StartRefused(f"the topic {plan.name} cannot be created: {error}") from error
         return await _checked(admin, plan, holds)

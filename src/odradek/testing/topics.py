@@ -24,7 +24,7 @@ from odradek.client.admin.core.group_lag import total_lag
 from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 from odradek.client.formats.resolution import ByClass, KeyType, ValueType, deserializer_for, serializer_for
 from odradek.client.producer.core.partitioner import partition_of_key
 from odradek.client.producer.core.record_parts import as_bytes, headers_of
@@ -183,13 +183,6 @@ def _standstill(at_least: int) -> str:
 class Group(_Handle):
     """A consumer group ID with a method to query its lag."""
 
-    def __new__(cls, group_id: str | None = None, addresses: Addresses | None = None, *, name: str | None = None) -> Self:
-        # Releases have used both keywords for the ID.
-        given_ids = [given for given in (group_id, name) if given is not None]
-        if len(given_ids) != 1 or addresses is None:
-            raise TypeError("Group takes one group_id and the cluster's addresses")
-        return super().__new__(cls, given_ids[0], addresses)
-
     def lag(self) -> int | None:
         """The total number of uncommitted records across the group's partitions, or None if it has committed nothing.
 
@@ -220,7 +213,7 @@ def create_topic(addresses: Sequence[str], name: str, partitions: int, settings:
             try:
                 await reader.ends([TopicPartition(name, index) for index in range(partitions)])
                 return
-            except Refused as error:
+            except BrokerError as error:
                 # In a cluster, some brokers learn of the topic slightly later than the one that confirmed its creation.
                 if error.code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION or real_monotonic_s() > deadline_s:
                     raise

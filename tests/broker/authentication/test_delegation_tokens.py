@@ -12,7 +12,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.client.admin.admin import Admin
 from odradek.client.admin.core.token_calls import DelegationToken
 from odradek.client.connection.broker_connection import Connection
-from odradek.client.errors import ClientError, Refused
+from odradek.client.errors import BrokerError, ClientError
 from tests.broker.authentication.secured_node import addresses, jaas
 from tests.support.node_in_process import NodeInProcess
 
@@ -78,7 +78,7 @@ def bearer_of(at: str, token: DelegationToken, mechanism: str = "SCRAM-SHA-256")
 async def outcome(question: Awaitable[object]) -> str:
     try:
         return shown(await question)
-    except Refused as refused:
+    except BrokerError as refused:
         return ErrorCode(refused.code).name
 
 

@@ -17,7 +17,7 @@ from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.cluster_calls import BrokerListing, ClusterListing, QuorumDescription, QuorumReplica
 from odradek.client.connection.core.address import Address
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 from odradek.config.broker.table import DEFAULT_REPLICATION_FACTOR, NODE_ID
 from tests.support.node_in_process import NodeInProcess
 
@@ -135,7 +135,7 @@ def test_node_that_cannot_start_releases_its_id(tmp_path):
 
 def test_node_joins_a_cluster_that_denies_creating_topics(tmp_path, monkeypatch):
     async def deny(admin, topics):
-        raise Refused(ErrorCode.TOPIC_AUTHORIZATION_FAILED, "Authorization failed.")
+        raise BrokerError(ErrorCode.TOPIC_AUTHORIZATION_FAILED, "Authorization failed.")
 
     monkeypatch.setattr(AdminClient, "create_topics", deny)
 

@@ -15,7 +15,7 @@ from odradek.client.admin.core.transaction_calls import FencedProducer, Transact
 from odradek.client.connection.broker_connection import ClientIdentity
 from odradek.client.connection.core import keyed_call
 from odradek.client.connection.core.address import Address
-from odradek.client.errors import DeadlinePassed, NoBrokerReached, Refused
+from odradek.client.errors import BrokerError, NoBrokersAvailable, OperationTimedOut
 from odradek.protocol.internal_records.consumer_protocol import (
     ConsumerProtocolAssignment,
     ConsumerProtocolAssignmentTopicPartition,
@@ -117,7 +117,7 @@ def test_coordinator_that_cannot_be_found_yet_is_looked_for_again() -> None:
 
 def test_operation_fails_at_its_deadline_with_the_last_error() -> None:
     async def work(admin: AdminClient) -> None:
-        with pytest.raises(DeadlinePassed, match=r"not completed within 1\.5 s; the last error was COORDINATOR_LOAD_IN_PROGRESS 14"):
+        with pytest.raises(OperationTimedOut, match=r"not completed within 1\.5 s; the last error was COORDINATOR_LOAD_IN_PROGRESS 14"):
             await admin.delete_groups(["readers"])
 
     def script(request: Message, version: int) -> ScriptedResponse:
@@ -140,7 +140,7 @@ def test_unreachable_broker_is_named_with_its_advertised_address(is_retry_cut_sh
 
     async def work(admin: AdminClient) -> None:
         with pytest.raises(
-            DeadlinePassed, match=r"broker 7 cannot be reached at the address that it advertises, 127\.0\.0\.1:1: .*refused"
+            OperationTimedOut, match=r"broker 7 cannot be reached at the address that it advertises, 127\.0\.0\.1:1: .*refused"
         ):
             await admin.delete_groups(["readers"])
 
@@ -150,7 +150,7 @@ def test_unreachable_broker_is_named_with_its_advertised_address(is_retry_cut_sh
 def test_cluster_that_was_never_reached_is_not_waited_for() -> None:
     async def run() -> None:
         async with connected([Address("127.0.0.1", 1)], IDENTITY, timeout_s=TIMEOUT_S) as admin:
-            with pytest.raises(NoBrokerReached):
+            with pytest.raises(NoBrokersAvailable):
                 await admin.list_groups()
 
     asyncio.run(run())
@@ -174,7 +174,7 @@ def test_each_group_has_its_own_outcome() -> None:
     async def work(admin: AdminClient) -> None:
         outcomes = await admin.delete_groups(["a", "b", "c"])
         assert outcomes.done == {"a": None}
-        assert {name: error.name for name, error in outcomes.refused.items() if isinstance(error, Refused)} == {
+        assert {name: error.name for name, error in outcomes.refused.items() if isinstance(error, BrokerError)} == {
             "b": "NON_EMPTY_GROUP",
             "c": "GROUP_ID_NOT_FOUND",
         }

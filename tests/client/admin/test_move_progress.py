@@ -17,7 +17,7 @@ from odradek.client.admin.core.replica_calls import Replica
 from odradek.client.admin.core.replication_throttle import RATE_NAMES, REPLICAS_NAMES, ThrottleChanges, limited_replicas, restored_rates
 from odradek.client.admin.core.topic_calls import ListChange
 from odradek.client.connection.core.cluster import Cluster, PartitionDescription, TopicDescription
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 from odradek.config.resource_type import AlterOperation
 
 FIRST = TopicPartition("orders", 0)
@@ -52,7 +52,7 @@ def test_next_moves_begin_as_others_end() -> None:
     assert moves.begin() == {}
 
     # Two that were refused make room.
-    moves.refuse(dict.fromkeys([FIRST, TopicPartition("orders", 1)], Refused(ErrorCode.INVALID_REPLICA_ASSIGNMENT)))
+    moves.refuse(dict.fromkeys([FIRST, TopicPartition("orders", 1)], BrokerError(ErrorCode.INVALID_REPLICA_ASSIGNMENT)))
 
     assert [partition.partition for partition in moves.begin()] == [AT_ONCE_MAX, AT_ONCE_MAX + 1]
 

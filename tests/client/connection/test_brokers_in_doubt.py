@@ -22,7 +22,7 @@ from odradek.client.connection.requester import Deadline, Requester
 from odradek.client.consumer import position_finder
 from odradek.client.consumer.core.positions import Positions
 from odradek.client.consumer.position_finder import PositionFinder
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 from odradek.protocol.message import Message
 from odradek.protocol.messages.find_coordinator import Coordinator, FindCoordinatorRequest, FindCoordinatorResponse
 from odradek.protocol.messages.metadata import MetadataRequest, MetadataResponse, MetadataResponseBroker
@@ -132,7 +132,7 @@ def test_positions_are_asked_of_another_broker_when_one_does_not_know_the_partit
     asked_another: list[None] = []
 
     async def ask(*_: object) -> None:
-        raise Refused(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+        raise BrokerError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
 
     async def run() -> None:
         found = asyncio.Event()

@@ -13,7 +13,7 @@ from odradek.client.connection import frame_receiver
 from odradek.client.connection.broker_connection import ClientIdentity, Connection
 from odradek.client.connection.core.address import Address
 from odradek.client.connection.node_pool import NodePool
-from odradek.client.errors import ConnectionLost, NoBrokerReached, RequestTimedOut, UnsupportedByBroker
+from odradek.client.errors import ConnectionLost, NoBrokersAvailable, RequestTimedOut, UnsupportedByBroker
 from odradek.protocol.message import Message, encode_message
 from odradek.protocol.messages.api_versions import ApiVersion, ApiVersionsRequest, ApiVersionsResponse
 from odradek.protocol.messages.list_groups import ListedGroup, ListGroupsRequest, ListGroupsResponse
@@ -182,7 +182,7 @@ def test_every_unreachable_address_is_reported_with_the_reason() -> None:
     async def run() -> None:
         bootstrap = [Address("127.0.0.1", 1), Address("no-such-host.invalid", 9092)]
         async with NodePool(bootstrap, IDENTITY) as pool:
-            with pytest.raises(NoBrokerReached) as caught:
+            with pytest.raises(NoBrokersAvailable) as caught:
                 await pool.to_any(TIMEOUT_S)
         reasons = caught.value.reason_by_address
         assert list(reasons) == bootstrap
@@ -209,7 +209,7 @@ def test_broker_that_accepts_and_stays_silent_is_waited_for_until_the_timeout() 
                 return streams
 
             async with NodePool([address], IDENTITY, connector=connect) as pool:
-                with pytest.raises(NoBrokerReached, match=r"no response within 0\.05 s"):
+                with pytest.raises(NoBrokersAvailable, match=r"no response within 0\.05 s"):
                     await pool.to_any(0.05)
             never.set()
 

@@ -9,7 +9,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.core.offset_calls import AT_LEADER
 from odradek.client.connection.core.keyed_call import AT_COORDINATOR, ApiResult, Findings, Outcomes, Progress, RetryDecision, in_parts
 from odradek.client.connection.core.lookups import RECENT_S, CoordinatorKind, CoordinatorLookup, RecentLeaders, each_broker
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 from odradek.protocol.messages.metadata import MetadataResponse, MetadataResponsePartition, MetadataResponseTopic
 
 
@@ -31,7 +31,7 @@ def test_keys_are_looked_up_then_asked_about_then_done() -> None:
     assert progress.unfound() == ["b", "c"]
     assert progress.last_code == ErrorCode.NOT_COORDINATOR
 
-    progress.take_findings(Findings(refused={"b": Refused(30), "c": Refused(30)}))
+    progress.take_findings(Findings(refused={"b": BrokerError(30), "c": BrokerError(30)}))
     assert progress.is_finished
     assert progress.outcomes.done == {"a": 7}
     assert set(progress.outcomes.refused) == {"b", "c"}
@@ -74,7 +74,7 @@ def test_key_whose_connection_broke_is_looked_up_again_unless_its_broker_follows
 def test_results_for_keys_that_were_not_requested_are_ignored() -> None:
     progress = progress_of("a")
 
-    progress.take_findings(Findings(node_by_key={"x": 1}, refused={"y": Refused(30)}))
+    progress.take_findings(Findings(node_by_key={"x": 1}, refused={"y": BrokerError(30)}))
     progress.take_result(ApiResult(done={"z": 1}, moved={"w"}))
 
     assert progress.unfound() == ["a"]
@@ -108,10 +108,10 @@ def test_code_that_a_rule_adds_is_tried_again_and_nothing_else_changes() -> None
 
 
 def test_outcomes_raise_the_first_refusal_where_only_the_whole_counts() -> None:
-    outcomes: Outcomes[str, int] = Outcomes({"a": 1}, {"b": Refused(69), "c": Refused(30)})
+    outcomes: Outcomes[str, int] = Outcomes({"a": 1}, {"b": BrokerError(69), "c": BrokerError(30)})
 
     for whole in (outcomes.all, outcomes.single):
-        with pytest.raises(Refused) as caught:
+        with pytest.raises(BrokerError) as caught:
             whole()
         assert caught.value.name == "GROUP_ID_NOT_FOUND"
 

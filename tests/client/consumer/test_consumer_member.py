@@ -16,7 +16,7 @@ from odradek.client.consumer.classic_member import ClassicMember
 from odradek.client.consumer.consumer_member import ConsumerMember
 from odradek.client.consumer.core.assignors import BuiltInAssignor
 from odradek.client.consumer.group_member import MemberSettings
-from odradek.client.errors import DeadlinePassed
+from odradek.client.errors import OperationTimedOut
 from odradek.protocol.messages.consumer_group_heartbeat import (
     Assignment,
     ConsumerGroupHeartbeatRequest,
@@ -152,7 +152,7 @@ def test_member_comes_back_when_its_coordinator_was_away_for_long(kind: type[Cla
 
         async def ask(*_: object, **__: object) -> ConsumerGroupHeartbeatResponse:
             asked.set()
-            raise DeadlinePassed("there was no coordinator in time")
+            raise OperationTimedOut("there was no coordinator in time")
 
         coordinator: Any = SimpleNamespace(group_id="readers", requester=Coordinator.requester, ask=ask)
         names: Any = lambda _=None: {}  # noqa: E731

@@ -7,7 +7,7 @@ import pytest
 from odradek.base.error_codes import ErrorCode
 from odradek.client import blocking
 from odradek.client.consumer.errors import CommitFailed
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 from odradek.client.membership.core.epoch_state import PATIENCE_S
 from odradek.protocol.messages.heartbeat import HeartbeatResponse
 from odradek.protocol.messages.leave_group import MemberIdentity
@@ -87,7 +87,7 @@ def test_instance_id_that_stays_in_use_is_reported(node, monkeypatch):
             await first.subscribe(group.name)
             await poll_until(lambda: first.assignment, first)
             await second.subscribe(group.name)
-            with pytest.raises(Refused, match="UNRELEASED_INSTANCE_ID"):
+            with pytest.raises(BrokerError, match="UNRELEASED_INSTANCE_ID"):
                 await second.get(timeout_s=10)
 
     run(scenario())

@@ -6,7 +6,7 @@ import pytest
 
 from odradek.base.error_codes import ErrorCode
 from odradek.client import Consumer, TopicPartition
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 from odradek.protocol.messages.find_coordinator import Coordinator, FindCoordinatorRequest, FindCoordinatorResponse
 from odradek.protocol.messages.offset_fetch import (
     OffsetFetchRequest,
@@ -48,7 +48,7 @@ def run(scenario, error_by_topic):
 @pytest.mark.parametrize("code", [ErrorCode.TOPIC_AUTHORIZATION_FAILED, ErrorCode.UNKNOWN_SERVER_ERROR])
 def test_committed_raises_the_error_of_a_partition(code):
     async def scenario(consumer):
-        with pytest.raises(Refused, match="bills-0") as raised:
+        with pytest.raises(BrokerError, match="bills-0") as raised:
             await consumer.committed([ORDERS, BILLS])
         assert raised.value.code == code
 
@@ -61,7 +61,7 @@ def test_denied_topic_is_not_reset_and_other_topics_get_their_positions():
     async def scenario(consumer):
         await consumer.assign([BILLS, ORDERS])
         assert await consumer.position(ORDERS) == COMMITTED
-        with pytest.raises(Refused, match="bills-0"):
+        with pytest.raises(BrokerError, match="bills-0"):
             await consumer.position(BILLS)
         errors.clear()
         assert await consumer.position(BILLS) == COMMITTED

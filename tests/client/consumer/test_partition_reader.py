@@ -13,7 +13,7 @@ from odradek.client.connection.node_pool import NodePool
 from odradek.client.connection.requester import Requester
 from odradek.client.consumer.core.reading_plan import DeletedMeanwhile, OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader
-from odradek.client.errors import DeadlinePassed, Refused
+from odradek.client.errors import BrokerError, OperationTimedOut
 from odradek.protocol.message import Message
 from odradek.protocol.messages.fetch import FetchableTopicResponse, FetchRequest, FetchResponse, PartitionData
 from odradek.protocol.messages.list_offsets import (
@@ -104,10 +104,10 @@ def test_reading_goes_on_where_the_partition_begins_now() -> None:
 
 
 def test_offset_that_does_not_exist_is_refused() -> None:
-    with pytest.raises(Refused, match="OFFSET_OUT_OF_RANGE"):
+    with pytest.raises(BrokerError, match="OFFSET_OUT_OF_RANGE"):
         read(Log(end=3), ReadingPlan({ORDERS: OffsetRange(6, 9)}))
 
 
 def test_records_that_never_come_are_given_up() -> None:
-    with pytest.raises(DeadlinePassed):
+    with pytest.raises(OperationTimedOut):
         read(Log(end=3), ReadingPlan({ORDERS: OffsetRange(3, 9)}), timeout_s=0.3)

@@ -10,7 +10,7 @@ import pytest
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin import Admin
 from odradek.client.consumer.consumer import Consumer
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 from odradek.testing import Kafka
 
 PARTITIONS = 4
@@ -62,7 +62,7 @@ def test_member_hears_that_another_has_its_instance_id_now(kafka: Kafka) -> None
             await second.subscribe("orders")
             while not second.assignment:
                 await second.get_many(timeout_s=0.02)
-            with pytest.raises(Refused, match="FENCED_INSTANCE_ID"):
+            with pytest.raises(BrokerError, match="FENCED_INSTANCE_ID"):
                 await first.get_many()
 
     asyncio.run(asyncio.wait_for(scenario(), 30))

@@ -9,7 +9,7 @@ import pytest
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
-from odradek.client.errors import ConnectionLost, DeadlinePassed, Refused
+from odradek.client.errors import BrokerError, ConnectionLost, OperationTimedOut
 from odradek.client.producer.core.accumulator import Accumulator, Identity, Limits
 from odradek.client.producer.core.pending_batch import RECORD_OVERHEAD_MAX, PendingBatch
 from odradek.client.producer.delivery import Delivery
@@ -80,7 +80,7 @@ def test_batch_that_is_given_up_after_it_may_have_arrived_stops_its_successors_u
     one.drain([PARTITION], 10)
     one.again(first, 1000, 10, LOST)
 
-    assert isinstance(first.error, DeadlinePassed)
+    assert isinstance(first.error, OperationTimedOut)
     assert one.drain([PARTITION], 1001) == []
     one.take_identity(Identity(7, 1))
     assert one.drain([PARTITION], 1001) == [second]
@@ -98,7 +98,7 @@ def test_transaction_fails_when_a_batch_is_too_late(was_sent: bool) -> None:
         one.again(batch, 20, 10, LOST)
     one.expire(1000)
 
-    assert isinstance(batch.error, DeadlinePassed)
+    assert isinstance(batch.error, OperationTimedOut)
     assert one.transaction_error is batch.error
 
 
@@ -111,7 +111,7 @@ def test_refusal_for_good_reaches_who_waits_and_leaves_no_gap() -> None:
     one.refused(first, ErrorCode.MESSAGE_TOO_LARGE, "too large", 10, 10)
     second = add(one, "2", 10)
 
-    assert isinstance(first.error, Refused)
+    assert isinstance(first.error, BrokerError)
     assert heard == [True]
     assert one.drain([PARTITION], 100) == [second]
     assert second.base_sequence == 0
@@ -137,7 +137,7 @@ def test_records_of_a_batch_that_is_too_large_leave_in_smaller_ones() -> None:
 
     assert written == [["a", "b"], ["c"]]
     assert [None if one.error else one.result().offset for one in deliveries] == [70, 71, None, 72]
-    assert [one.error.name for one in deliveries if isinstance(one.error, Refused)] == ["MESSAGE_TOO_LARGE"]
+    assert [one.error.name for one in deliveries if isinstance(one.error, BrokerError)] == ["MESSAGE_TOO_LARGE"]
     assert (heard, one.bytes_held) == ([True], 0)
 
 

@@ -14,7 +14,7 @@ from odradek.client.admin.admin import Admin
 from odradek.client.connection.core.backoff import RETRY_BACKOFF_MS
 from odradek.client.connection.core.cluster import Cluster, PartitionDescription, TopicDescription
 from odradek.client.connection.requester import Deadline, Requester
-from odradek.client.errors import DeadlinePassed
+from odradek.client.errors import OperationTimedOut
 from odradek.client.producer.core.absent_partitions import is_any_absent
 from odradek.client.producer.producer import Producer
 from odradek.testing.kafka import Kafka
@@ -66,9 +66,9 @@ def test_records_are_given_up_with_the_number_of_partitions_when_none_is_added(m
             assert await producer.partitions("orders") == 1
             asked_at_s.clear()
             message = "topic orders has 1 partition, numbered from 0, and partition 7 did not appear within 1 s"
-            with pytest.raises(DeadlinePassed, match=message):
+            with pytest.raises(OperationTimedOut, match=message):
                 await producer.send("orders", "x")
-            with pytest.raises(DeadlinePassed, match=message):
+            with pytest.raises(OperationTimedOut, match=message):
                 await producer.send_many("orders", ["x", "y"])
             assert (producer.statistics().errors, producer.statistics().queued_bytes) == (2, 0)
 

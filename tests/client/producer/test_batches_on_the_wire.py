@@ -11,7 +11,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin import Admin
 from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.client.consumer.consumer import Consumer
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 from odradek.client.producer.producer import Producer
 from odradek.testing import Kafka
 from tests.support.polling import TIMEOUT_S
@@ -64,7 +64,7 @@ def test_batches_arrive_in_parts_when_the_topic_takes_only_smaller_ones(kafka: K
             too_large = producer.send("small", b"x" * 2_000)
             await producer.flush()
             assert [delivery.result().offset for delivery in deliveries] == list(range(len(values)))
-            with pytest.raises(Refused, match="MESSAGE_TOO_LARGE"):
+            with pytest.raises(BrokerError, match="MESSAGE_TOO_LARGE"):
                 await too_large
             assert await producer.send_many("small", values) == len(values)
         assert (await read(kafka, "small", 2 * len(values)))[0] == values + values

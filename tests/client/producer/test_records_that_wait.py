@@ -7,7 +7,7 @@ import socket
 import pytest
 
 from odradek.client import Admin
-from odradek.client.errors import ClientError, DeadlinePassed, Refused
+from odradek.client.errors import BrokerError, ClientError, OperationTimedOut
 from odradek.client.producer import transactions
 from odradek.client.producer.producer import Producer
 from odradek.protocol.message import Message
@@ -31,11 +31,11 @@ def test_records_for_an_unreachable_cluster_are_given_up_in_their_order() -> Non
         try:
             first, second = producer.send("orders", "1"), producer.send("orders", "2")
             assert producer.statistics().queued_bytes > 0
-            with pytest.raises(DeadlinePassed):
+            with pytest.raises(OperationTimedOut):
                 await first
             later = producer.send("orders", "3")
             for delivery in (second, later):
-                with pytest.raises(DeadlinePassed):
+                with pytest.raises(OperationTimedOut):
                     await delivery
             assert (producer.statistics().errors, producer.statistics().queued_bytes) == (3, 0)
         finally:
@@ -67,7 +67,7 @@ def test_records_of_a_user_who_may_not_write_are_given_up_at_once() -> None:
         async with Producer(kafka.bootstrap) as producer:
             with (
                 kafka.faults.fail("InitProducerId", "CLUSTER_AUTHORIZATION_FAILED"),
-                pytest.raises(Refused, match="is not authorized to write to any"),
+                pytest.raises(BrokerError, match="is not authorized to write to any"),
             ):
                 await producer.send("orders", "1")
             assert (await producer.send("orders", "2")).offset == 0
@@ -94,7 +94,7 @@ def test_records_for_a_partition_without_a_leader_are_given_up_in_time_when_the_
 
     async def scenario() -> None:
         async with broker, Producer(str(broker.address), {"delivery.timeout.ms": 300, "request.timeout.ms": 300}) as producer:
-            with pytest.raises(DeadlinePassed, match=r"delivery\.timeout\.ms"):
+            with pytest.raises(OperationTimedOut, match=r"delivery\.timeout\.ms"):
                 await producer.send("orders", "1")
 
     broker = ScriptedBroker(script)
@@ -107,7 +107,7 @@ def test_denied_request_for_a_producer_id_is_repeated_only_for_a_new_record(monk
     async def scenario(kafka):
         with kafka.faults.fail("InitProducerId", "CLUSTER_AUTHORIZATION_FAILED") as fault:
             async with Producer(kafka.bootstrap) as producer, Admin(kafka.bootstrap) as admin:
-                with pytest.raises(Refused, match="is not authorized"):
+                with pytest.raises(BrokerError, match="is not authorized"):
                     await producer.send("orders", "1")
                 hits = fault.hits
                 for _ in range(50):

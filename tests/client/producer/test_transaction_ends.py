@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from odradek.client.errors import DeadlinePassed
+from odradek.client.errors import OperationTimedOut
 from odradek.client.producer.core.accumulator import Accumulator, Identity
 from odradek.client.producer.core.producer_calls import EndTransaction, InitTransactionalProducer
 from odradek.client.producer.limits import limits_of
@@ -27,7 +27,7 @@ def test_coordinator_settles_a_transaction_when_its_commit_got_no_response() -> 
         async def ask(self, call: object, keys: list[str], *_: object) -> SimpleNamespace:
             asked.append(type(call))
             if isinstance(call, EndTransaction):
-                raise DeadlinePassed("no response")
+                raise OperationTimedOut("no response")
             return SimpleNamespace(single=lambda: Identity(7, len(asked)))
 
     async def connection() -> SimpleNamespace:
@@ -40,7 +40,7 @@ def test_coordinator_settles_a_transaction_when_its_commit_got_no_response() -> 
         await identity.begin_transactional()
         identity.begin()
         accumulator.has_sent = True
-        with pytest.raises(DeadlinePassed):
+        with pytest.raises(OperationTimedOut):
             await identity.end(is_committed=True)
         assert identity.needs_abort
         await identity.end(is_committed=False)

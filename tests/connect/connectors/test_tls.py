@@ -124,6 +124,12 @@ def test_urls_of_the_former_driver_keep_their_options(server, monkeypatch):
         assert [connection.exec_driver_sql(f"SHOW {name}").scalar() for name in names] == ['a, "b c"', "shop", "7s", "4MB"]
 
 
+def test_stored_url_with_the_socket_option_of_pg8000_connects_to_that_socket(tmp_path):
+    url = f"postgresql://app@127.0.0.1/shop?unix_sock={tmp_path}/.s.PGSQL.6543"
+    with pytest.raises(Exception, match=r"socket.*\.s\.PGSQL\.6543"), closing(Database(url, None, None)) as database:
+        database.engine.connect()
+
+
 @pytest.mark.parametrize("kind", [HttpSink, S3Sink])
 def test_an_open_sink_trusts_a_renewed_ca(kind, tmp_path):
     authority, ca_file = Authority(), tmp_path / "ca.pem"

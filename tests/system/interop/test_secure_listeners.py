@@ -27,7 +27,7 @@ from odradek.client.admin.core.replica_calls import Replica
 from odradek.client.admin.core.share_group_calls import ShareStart
 from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.client.consumer.consumer import Consumer
-from odradek.client.errors import ClientError, Refused
+from odradek.client.errors import BrokerError, ClientError
 from odradek.client.producer.producer import Producer
 from odradek.config.resource_type import ConfigSource, ResourceType
 from odradek.security.acl import Acl, AclFilter, AclOperation, PatternType, Permission, ResourceKind
@@ -216,7 +216,7 @@ def test_acls_are_made_listed_and_deleted(node: tuple[Mapping[str, str], str]) -
         assert await admin.acls.list(AclFilter(resource=ResourceKind.TOPIC, name="orders.paid", pattern=PatternType.MATCH)) == [reading]
         assert set(await admin.acls.delete(of_bob)) == {reading, denied}
         await comes(admin.acls.list, [])
-        with pytest.raises(Refused, match="INVALID_REQUEST"):
+        with pytest.raises(BrokerError, match="INVALID_REQUEST"):
             await admin.acls.create([replace(reading, principal="bob")])
 
     administer(node, work)
@@ -352,7 +352,7 @@ def test_settings_features_directories_and_records_are_looked_after(node: tuple[
         features = await admin.features.describe()
         level = features.by_name["metadata.version"].level
         assert level == features.by_name["metadata.version"].supported_max
-        with pytest.raises(Refused, match="INVALID_UPDATE_VERSION"):
+        with pytest.raises(BrokerError, match="INVALID_UPDATE_VERSION"):
             (await admin.features.update({"metadata.version": level + 1}, is_dry_run=True)).all()
 
         ((path, directory),) = (await admin.log_directories.describe([broker_id])).all()[broker_id].items()
@@ -361,7 +361,7 @@ def test_settings_features_directories_and_records_are_looked_after(node: tuple[
         (await admin.log_directories.move({Replica(partition, broker_id): path})).all()
 
         assert (await admin.delete_records({partition: -1})).all() == {partition: 0}
-        with pytest.raises(Refused, match="ELECTION_NOT_NEEDED"):
+        with pytest.raises(BrokerError, match="ELECTION_NOT_NEEDED"):
             (await admin.elect_leaders([partition])).all()
 
         # A share group that nobody has joined yet begins where it is told to.
@@ -369,7 +369,7 @@ def test_settings_features_directories_and_records_are_looked_after(node: tuple[
         assert (await admin.share_groups.starts(["sharers"])).all()["sharers"] == {partition: ShareStart(0, 0)}
         assert (await admin.share_groups.describe(["sharers"])).all()["sharers"].state == "Empty"
         assert await admin.share_groups.forget_topics("sharers", ["looked-after"]) == {"looked-after": None}
-        with pytest.raises(Refused, match="GROUP_ID_NOT_FOUND"):
+        with pytest.raises(BrokerError, match="GROUP_ID_NOT_FOUND"):
             (await admin.streams_groups.describe(["streamers"])).all()
 
     administer(node, work)

@@ -16,7 +16,7 @@ from odradek.base.quick_dataclass import dataclass
 from odradek.cli.output.report import Report
 from odradek.cli.output.table import TABLE, json_lines
 from odradek.cli.problems import CommandFailed
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 from odradek.security.acl import CLUSTER_NAME, WILDCARD, Acl, AclOperation, PatternType, ResourceKind
 from odradek.security.host import host_pattern_text
 from odradek.security.sentences import sentence
@@ -128,7 +128,7 @@ async def of_authorizer(answer: Awaitable[_T]) -> _T:
     """Await an ACL request. Raises CommandFailed if the cluster has no authorizer."""
     try:
         return await answer
-    except Refused as error:
+    except BrokerError as error:
         if error.code != ErrorCode.SECURITY_DISABLED:
             raise
         raise CommandFailed(

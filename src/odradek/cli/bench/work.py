@@ -110,7 +110,7 @@ async def _produce(plan: Plan, ready: Ready, tell: Tell, stopped: asyncio.Event)
                     delivery = producer.send(plan.topic, next(values))
                     break
                 except BufferFull:
-                    await producer.room()
+                    await producer.wait_for_buffer_space()
             delivery.tell_when_done(partial(done, delivery, now()))
             pace.count()
             measured.records = number

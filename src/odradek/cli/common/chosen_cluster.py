@@ -174,9 +174,9 @@ def failure_of(error: CommandFailed | OdradekError | OSError) -> CommandFailed:
         code = ExitCode.WRONG_USAGE if isinstance(error, UsageError) else ExitCode.REFUSED
         return CommandFailed(error.what, why=error.why, help_line=error.help_line, code=code)
     from odradek.base.error_codes import ErrorCode
-    from odradek.client.errors import DeadlinePassed, NoBrokerReached, Refused
+    from odradek.client.errors import BrokerError, NoBrokersAvailable, OperationTimedOut
 
-    if isinstance(error, NoBrokerReached):
+    if isinstance(error, NoBrokersAvailable):
         names = ", ".join(map(str, error.reason_by_address))
         reasons = dict.fromkeys(error.reason_by_address.values())
         help_line = NO_BROKER
@@ -185,9 +185,9 @@ def failure_of(error: CommandFailed | OdradekError | OSError) -> CommandFailed:
         elif error.was_disconnected:
             help_line = f"it may require TLS or SASL: check with `odradek doctor -b {names.replace(' ', '')}`"
         return CommandFailed(f"cannot reach {names}: {', '.join(reasons)}", help_line=help_line)
-    if isinstance(error, Refused) and error.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+    if isinstance(error, BrokerError) and error.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
         return CommandFailed(str(error), help_line=TOPIC_NAMES)
-    return CommandFailed(str(error), help_line=NO_BROKER if isinstance(error, DeadlinePassed) else None)
+    return CommandFailed(str(error), help_line=NO_BROKER if isinstance(error, OperationTimedOut) else None)
 
 
 @contextmanager

@@ -24,7 +24,7 @@ from odradek.cli.output.report import listing as listing
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.client.admin.cluster_view import ClusterView
 from odradek.client.connection.core.address import Address, parse_addresses
-from odradek.client.errors import ClientError, DeadlinePassed, NoBrokerReached
+from odradek.client.errors import ClientError, NoBrokersAvailable, OperationTimedOut
 
 if TYPE_CHECKING:
     from odradek.client.admin.admin_client import AdminClient
@@ -209,9 +209,9 @@ def _connected(options: argparse.Namespace, work: Callable[[Requester], Awaitabl
 
     try:
         return asyncio.run(run())
-    except NoBrokerReached as error:
+    except NoBrokersAvailable as error:
         raise failure_of(error) from error
-    except DeadlinePassed as error:
+    except OperationTimedOut as error:
         raise CommandFailed(str(error), help_line="increase --timeout", code=ExitCode.TIMED_OUT) from error
     except ClientError as error:
         raise CommandFailed(str(error)) from error

@@ -13,7 +13,7 @@ from odradek.base.quick_dataclass import dataclass
 from odradek.cli.common.chosen_cluster import TOPIC_NAMES
 from odradek.cli.problems import CommandFailed
 from odradek.client.connection.core.cluster import NO_LEADER, Cluster
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 
 if TYPE_CHECKING:
     from odradek.client.admin.admin_client import AdminClient
@@ -65,10 +65,10 @@ def refuse_undescribed(topic: str, error_code: int) -> None:
             f"topic {topic} does not exist   [{ErrorCode.UNKNOWN_TOPIC_OR_PARTITION.name} {error_code}]", help_line=TOPIC_NAMES
         )
     if error_code != ErrorCode.NONE:
-        raise CommandFailed(f'topic "{topic}" cannot be described: {Refused(error_code)}')
+        raise CommandFailed(f'topic "{topic}" cannot be described: {BrokerError(error_code)}')
 
 
-async def refuse_missing(admin: AdminClient, partition: TopicPartition, refusal: Refused) -> None:
+async def refuse_missing(admin: AdminClient, partition: TopicPartition, refusal: BrokerError) -> None:
     """If `refusal` is UNKNOWN_TOPIC_OR_PARTITION, find out whether the topic or only the partition is missing.
 
     Raises:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.cli.problems import CommandFailed
-from odradek.client.errors import DeadlinePassed, Refused
+from odradek.client.errors import BrokerError, OperationTimedOut
 from odradek.config.client.producer_settings import MAX_BLOCK_MS
 
 if TYPE_CHECKING:
@@ -27,9 +27,9 @@ async def find_topic(producer: Producer, topic: str, settings: Mapping[str, str]
     given_ms = settings.get(MAX_BLOCK_MS.name)
     try:
         return await producer.partitions(topic, timeout_s=TOPIC_WAIT_S if given_ms is None else int(given_ms) / 1_000)
-    except DeadlinePassed as error:
+    except OperationTimedOut as error:
         refusal = error.__cause__
-        if isinstance(refusal, Refused) and refusal.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+        if isinstance(refusal, BrokerError) and refusal.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
             what = f"topic {topic} does not exist, and automatic topic creation is disabled   [{refusal.name} {refusal.code}]"
             raise CommandFailed(what, help_line=f"odradek topic create {topic}") from error
         raise

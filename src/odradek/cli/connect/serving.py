@@ -47,7 +47,7 @@ def run_worker(options: argparse.Namespace, on_serving: Callable[[str], None] | 
 
     Raises:
         CommandFailed: a file cannot be read.
-        NoBrokerReached: the cluster is unreachable.
+        NoBrokersAvailable: the cluster is unreachable.
         StartRefused: the address, a setting or a topic is invalid.
     """
     connectors = [read_connector_file(path) for path in options.connectors]

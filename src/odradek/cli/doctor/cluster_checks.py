@@ -16,7 +16,7 @@ from odradek.client.admin.core.config_calls import Resource
 from odradek.client.admin.requests import PROMPT_S_MAX, Questions
 from odradek.client.admin.standby import optional_status
 from odradek.client.connection.core.cluster import NO_LEADER, Cluster
-from odradek.client.errors import ClientError, Refused
+from odradek.client.errors import BrokerError, ClientError
 from odradek.config.resource_type import ResourceType
 from odradek.health.backup import backup_problem, backup_summary
 from odradek.health.standby import has_standby_role, standby_problems, standby_summary
@@ -158,7 +158,7 @@ async def _check_group(admin: AdminClient, *, is_anything_seen: bool) -> Finding
     """Look up a group coordinator, which also creates the offsets topic if the cluster is able to."""
     try:
         (await admin.committed_offsets([CLIENT_ID])).all()
-    except Refused as error:
+    except BrokerError as error:
         if error.code != ErrorCode.GROUP_AUTHORIZATION_FAILED:
             return _no_coordinator(error)
         rights = "an administrator must grant access: `odradek acl create --user NAME --read TOPIC --read group:ID`"

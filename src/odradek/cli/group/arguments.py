@@ -18,7 +18,7 @@ from odradek.client.admin.core.group_description import (
     MemberDescription,
 )
 from odradek.client.admin.core.group_listing import CLASSIC
-from odradek.client.errors import ClientError, Refused
+from odradek.client.errors import BrokerError, ClientError
 
 if TYPE_CHECKING:
     from odradek.client.admin.admin_client import AdminClient
@@ -50,7 +50,7 @@ async def named_groups(cluster: ClusterView | AdminClient, options: argparse.Nam
     return [group.group_id for group in listed if group.protocol_type in ("", CONSUMER_PROTOCOL_TYPE) or group.type in (SHARE, STREAMS)]
 
 
-async def refused_for_members(admin: AdminClient, what: str, error: Refused, group: GroupDescription) -> CommandFailed:
+async def refused_for_members(admin: AdminClient, what: str, error: BrokerError, group: GroupDescription) -> CommandFailed:
     """Return the failure for a change that needs an empty group. It lists the members and explains when a dead member expires."""
     names = [f"{_name(member)} at {member.host.removeprefix('/')}" for member in group.members[:MEMBERS_NAMED_MAX]]
     further = len(group.members) - len(names)
@@ -87,7 +87,7 @@ async def described_groups(cluster: ClusterView | AdminClient, options: argparse
 
 
 def _description_hint(group_id: str, error: ClientError) -> str:
-    is_denied = isinstance(error, Refused) and error.code == ErrorCode.GROUP_AUTHORIZATION_FAILED
+    is_denied = isinstance(error, BrokerError) and error.code == ErrorCode.GROUP_AUTHORIZATION_FAILED
     if is_denied and group_id.startswith("connect-"):
         return "a team's prefix does not cover its sinks' groups; an administrator grants them with --all 'group:connect-PREFIX-*'"
     return "`odradek group list` shows the groups"

@@ -11,7 +11,7 @@ from odradek.cli.output.table import lines_of
 from odradek.cli.topic.protection import add_force_argument, check_group_change
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.any_type import describe_groups
-from odradek.client.errors import ClientError, Refused
+from odradek.client.errors import BrokerError, ClientError
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -42,18 +42,18 @@ async def _preview(admin: AdminClient, group_ids: list[str], output: str) -> Rep
     refused: dict[str, ClientError] = dict(outcomes.refused)
     for group_id, group in outcomes.done.items():
         if group.has_members:
-            refused[group_id] = Refused(ErrorCode.NON_EMPTY_GROUP)
+            refused[group_id] = BrokerError(ErrorCode.NON_EMPTY_GROUP)
     return await _report(admin, [group_id for group_id in group_ids if group_id not in refused], refused, "would be deleted", output)
 
 
 async def _report(admin: AdminClient, deleted: list[str], refused: dict[str, ClientError], result: str, output: str) -> Report:
     rows = [{"group": group_id, "result": result} for group_id in deleted]
     report = Report(lines_of(output, ("group", "result"), rows) if rows else [], done_count=len(rows))
-    full = [group_id for group_id, error in refused.items() if isinstance(error, Refused) and error.code == ErrorCode.NON_EMPTY_GROUP]
+    full = [group_id for group_id, error in refused.items() if isinstance(error, BrokerError) and error.code == ErrorCode.NON_EMPTY_GROUP]
     described = (await describe_groups(admin, full)).done
     for group_id, error in refused.items():
         what = f'cannot delete group "{group_id}"'
-        if group_id in described and isinstance(error, Refused):
+        if group_id in described and isinstance(error, BrokerError):
             report.failures.append(await refused_for_members(admin, what, error, described[group_id]))
         else:
             report.failures.append(failed(what, error))

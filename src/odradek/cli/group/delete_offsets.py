@@ -14,7 +14,7 @@ from odradek.cli.topic.protection import add_force_argument, check_group_change
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.any_type import describe_groups, share_starts
 from odradek.client.admin.core.group_description import SHARE
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -60,7 +60,7 @@ def run(options: argparse.Namespace) -> int:
                 errors = {one: error_by_topic.get(one.topic) for one in partitions}
             else:
                 errors = await admin.delete_offsets(options.group, partitions)
-        except Refused as error:
+        except BrokerError as error:
             raise failed(f'cannot delete the offsets of group "{options.group}"', error) from error
         done = [row for row, partition in zip(rows, partitions, strict=True) if errors.get(partition) is None]
         report = Report(lines_of(options.output, columns, done) if done else [], done_count=len(done))

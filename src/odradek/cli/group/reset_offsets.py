@@ -42,7 +42,7 @@ from odradek.client.admin.core.offset_plan import (
     ToOffset,
     ToTimestamp,
 )
-from odradek.client.errors import ClientError, DeadlinePassed, NoBrokerReached, Refused, UnsupportedByBroker
+from odradek.client.errors import BrokerError, ClientError, NoBrokersAvailable, OperationTimedOut, UnsupportedByBroker
 from odradek.config.resource_type import ConfigSource, ResourceType
 
 CSV: Final = "csv"
@@ -170,13 +170,13 @@ async def _plans(
                 raise ClientError(f"it exists as a {described_groups.done[group_id].type.lower()} group; omit --type, or delete the group")
             if refusal is None and described_groups.done[group_id].has_members:
                 group = described_groups.done[group_id]
-                error = Refused(ErrorCode.NON_EMPTY_GROUP, f"it is {group.state}, and its members would overwrite the offsets")
+                error = BrokerError(ErrorCode.NON_EMPTY_GROUP, f"it is {group.state}, and its members would overwrite the offsets")
                 failures.append(await refused_for_members(admin, f'cannot reset group "{group_id}"', error, group))
                 continue
             plan = await _plan(admin, options, group_id, committed[group_id], given)
             current = {partition: one for partition, one in committed[group_id].items() if one.offset >= 0}
             plans.append(_GroupPlan(group_id, current, plan, is_share_group=group_id in shared or group_id in new_shared))
-        except DeadlinePassed, NoBrokerReached:
+        except OperationTimedOut, NoBrokersAvailable:
             raise
         except ClientError as error:
             failures.append(failed(f'cannot reset group "{group_id}"', error))
@@ -187,7 +187,7 @@ async def _plans(
 
 
 def _is_missing(error: ClientError) -> bool:
-    return isinstance(error, Refused) and error.code == ErrorCode.GROUP_ID_NOT_FOUND
+    return isinstance(error, BrokerError) and error.code == ErrorCode.GROUP_ID_NOT_FOUND
 
 
 async def _new_share_groups(admin: AdminClient, missing: list[str], given_type: str | None) -> list[str]:
@@ -197,7 +197,7 @@ async def _new_share_groups(admin: AdminClient, missing: list[str], given_type: 
     # A group whose settings the user may not describe, or a broker without group settings, gets a consumer group.
     try:
         described = await admin.settings.describe([Resource(ResourceType.GROUP, group_id) for group_id in missing])
-    except Refused, UnsupportedByBroker:
+    except BrokerError, UnsupportedByBroker:
         return []
     return [
         resource.name
@@ -244,7 +244,7 @@ async def _carried_out(admin: AdminClient, options: argparse.Namespace, plans: S
             try:
                 store = admin.share_groups.set_starts if one.is_share_group else admin.commit_offsets
                 errors_by_group[one.group_id] = dict(await store(one.group_id, one.plan.offsets))
-            except Refused as error:
+            except BrokerError as error:
                 report.failures.append(failed(f'cannot reset group "{one.group_id}"', error))
                 continue
         done.append(one)

@@ -14,7 +14,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.cluster_calls import ClusterListing, QuorumDescription
 from odradek.client.admin.core.topic_calls import NewTopic
-from odradek.client.errors import ClientError, Refused
+from odradek.client.errors import BrokerError, ClientError
 
 log = logging.getLogger("odradek.cli")
 
@@ -57,7 +57,7 @@ async def _claim(admin: AdminClient, node_id: int) -> bool:
     topic = f"{CLAIM_PREFIX}{node_id}"
     try:
         (await admin.create_topics({topic: NewTopic(partition_count=1, replication_factor=1)})).all()
-    except Refused as error:
+    except BrokerError as error:
         if error.code == ErrorCode.TOPIC_ALREADY_EXISTS:
             return False
         if error.code not in _NOT_ALLOWED:

@@ -18,7 +18,7 @@ from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.cluster_calls import QuorumDescription
 from odradek.client.admin.core.voter_calls import NewVoter
 from odradek.client.connection.core.address import Address, parse_addresses
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 
 LISTENER_DEFAULT: Final = "CONTROLLER"
 
@@ -54,7 +54,7 @@ def run(options: argparse.Namespace) -> int:
             return not_wanted()
         try:
             await admin.add_voter(node_id, voter)
-        except Refused as error:
+        except BrokerError as error:
             raise refused(f"cannot add node {node_id} as a voter", error) from error
         return changed(options.output, node_id, "votes", len(quorum.voters) + 1)
 

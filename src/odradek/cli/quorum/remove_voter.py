@@ -11,7 +11,7 @@ from odradek.cli.problems import CommandFailed
 from odradek.cli.quorum.voters import changed, node_number, refuse_fixed_voters, refused, unregister_departed_controller
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.cluster_calls import QuorumDescription
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -38,7 +38,7 @@ def run(options: argparse.Namespace) -> int:
             return not_wanted()
         try:
             await admin.remove_voter(node_id, voter.directory_id)
-        except Refused as error:
+        except BrokerError as error:
             raise refused(f"cannot remove node {node_id} from the voters", error) from error
         done = changed(options.output, node_id, "does not vote", len(quorum.voters) - 1)
         if _is_running(quorum, node_id):

@@ -12,7 +12,7 @@ from odradek.cli.output.table import lines_of
 from odradek.cli.problems import CommandFailed
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.cluster_calls import QuorumDescription
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 from odradek.metadata.feature_levels import CONTROLLER_UNREGISTRATION_SINCE, METADATA_VERSION
 
 NODE_ID_MAX: Final = 2**31 - 1
@@ -43,7 +43,7 @@ async def unregister_departed_controller(admin: AdminClient, node_id: int) -> No
         return
     try:
         await admin.unregister_controller(node_id)
-    except Refused as error:
+    except BrokerError as error:
         if error.code != ErrorCode.CONTROLLER_ID_NOT_REGISTERED:
             raise
 
@@ -55,7 +55,7 @@ def node_number(text: str) -> int:
     return int(text)
 
 
-def refused(what: str, error: Refused) -> CommandFailed:
+def refused(what: str, error: BrokerError) -> CommandFailed:
     """Return the failure for a voter change that the controller rejected."""
     return failed(what, error, _HELP_BY_CODE.get(ErrorCode(error.code)))
 

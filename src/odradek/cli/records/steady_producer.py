@@ -89,7 +89,7 @@ async def _produce(
                         under_way.append(producer.send(topic, message.value, key=message.key))
                         break
                     except BufferFull:
-                        await producer.room()
+                        await producer.wait_for_buffer_space()
                 pace.count()
                 written += 1
                 if written % STRIDE == 0 or has_paused:

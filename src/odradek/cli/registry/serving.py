@@ -36,7 +36,7 @@ def run_registry(options: argparse.Namespace, on_serving: Callable[[str], None] 
     """Run the registry and return the exit code. If `on_serving` is set, it receives the URL and no startup line is printed.
 
     Raises:
-        NoBrokerReached: the cluster is unreachable.
+        NoBrokersAvailable: the cluster is unreachable.
         StartRefused: the address or the topic is invalid.
     """
     used = connection_settings(options.client_settings)

@@ -12,7 +12,7 @@ from odradek.cli.common.partition_arguments import refuse_undescribed
 from odradek.cli.output.table import lines_of
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.client.connection.core.cluster import Cluster, TopicDescription
-from odradek.client.errors import ClientError, Refused
+from odradek.client.errors import BrokerError, ClientError
 
 _HELP_BY_CODE: Final[Mapping[int, str]] = {
     ErrorCode.TOPIC_ALREADY_EXISTS: "--if-not-exists skips existing topics",
@@ -53,7 +53,7 @@ def unset_names(text: str) -> list[str]:
 
 def refused(topic: str, what: str, error: ClientError) -> CommandFailed:
     """Return the failure for one topic, with a hint for its error code."""
-    code = error.code if isinstance(error, Refused) else None
+    code = error.code if isinstance(error, BrokerError) else None
     return failed(f'topic "{topic}" {what}', error, _HELP_BY_CODE.get(code) if code is not None else None)
 
 

@@ -10,7 +10,7 @@ from odradek.cli.common.cluster_command import Report, add_cluster_arguments, pe
 from odradek.cli.topic.arguments import add_topic_arguments, refused, results
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.topic_calls import DEFAULT, NewTopic
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 from odradek.config.topic.validation_note import validation_notes
 
 
@@ -47,7 +47,7 @@ def run(options: argparse.Namespace) -> int:
                 created = outcomes.done[name]
                 result = "would be created" if options.dry_run else "created"
                 rows.append(_row(name, created.partition_count, created.replication_factor, result))
-            elif options.if_not_exists and isinstance(error, Refused) and error.code == ErrorCode.TOPIC_ALREADY_EXISTS:
+            elif options.if_not_exists and isinstance(error, BrokerError) and error.code == ErrorCode.TOPIC_ALREADY_EXISTS:
                 rows.append(_row(name, None, None, "exists"))
             else:
                 failures.append(refused(name, "cannot be created", error))

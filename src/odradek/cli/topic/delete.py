@@ -10,7 +10,7 @@ from odradek.cli.topic.arguments import add_topic_arguments, refused, results
 from odradek.cli.topic.other_copies import copy_notes
 from odradek.cli.topic.protection import add_force_argument, check_removal
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.errors import ClientError, Refused
+from odradek.client.errors import BrokerError, ClientError
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -27,7 +27,7 @@ def run(options: argparse.Namespace) -> int:
     async def effect(admin: AdminClient) -> Report:
         topics = (await admin.describe_topics(names)).topics
         errors: dict[str, ClientError] = {
-            name: Refused(topics[name].error_code if name in topics else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+            name: BrokerError(topics[name].error_code if name in topics else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
             for name in names
             if name not in topics or topics[name].error_code != ErrorCode.NONE
         }
@@ -49,4 +49,4 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _is_missing(error: ClientError) -> bool:
-    return isinstance(error, Refused) and error.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+    return isinstance(error, BrokerError) and error.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION

@@ -14,7 +14,7 @@ from odradek.cli.common.partition_arguments import refuse_missing
 from odradek.cli.output.table import lines_of
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 
 _COLUMNS = ("topic", "partition", "producer_id", "producer_epoch", "coordinator_epoch", "result")
 
@@ -63,7 +63,7 @@ def run(options: argparse.Namespace) -> int:
                 producer_epoch=producer_epoch,
                 coordinator_epoch=max(coordinator_epoch, 0),
             )
-        except Refused as error:
+        except BrokerError as error:
             raise failed(f"cannot abort the transaction of producer {producer_id} in {partition}", error) from error
         return Report(lines_of(options.output, _COLUMNS, [row | {"result": "aborted"}]))
 
@@ -74,7 +74,7 @@ async def _producer_at(admin: AdminClient, partition: TopicPartition, start_offs
     """Return the id, epoch and coordinator epoch (-1 if unknown) of the producer whose open transaction starts at the offset."""
     try:
         producers = (await admin.describe_producers([partition])).single()
-    except Refused as error:
+    except BrokerError as error:
         await refuse_missing(admin, partition, error)
         raise failed(f"the producers of {partition} cannot be described", error) from error
     for producer in producers:

@@ -12,7 +12,7 @@ from odradek.cli.common.partition_arguments import refuse_missing
 from odradek.cli.output.table import JSON
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.transaction_calls import ProducerDescription
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 
 _COLUMNS: Final = ("producer_id", "producer_epoch", "coordinator_epoch", "last_sequence", "last_time", "transaction_start_offset")
 
@@ -31,7 +31,7 @@ def run(options: argparse.Namespace) -> int:
     async def report(admin: AdminClient) -> Report:
         try:
             producers = (await admin.describe_producers([partition], broker_id=options.broker_id)).single()
-        except Refused as error:
+        except BrokerError as error:
             await refuse_missing(admin, partition, error)
             raise failed(f"the producers of {partition} cannot be described", error) from error
         is_json = options.output == JSON

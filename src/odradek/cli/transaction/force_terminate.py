@@ -12,7 +12,7 @@ from odradek.cli.common.cluster_command import Report, add_change_arguments, add
 from odradek.cli.output.table import lines_of
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.errors import Refused, UnsupportedByBroker
+from odradek.client.errors import BrokerError, UnsupportedByBroker
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -36,7 +36,7 @@ def run(options: argparse.Namespace) -> int:
         except UnsupportedByBroker:
             # Before Kafka 3.0, no API reports whether the id exists.
             pass
-        except Refused as error:
+        except BrokerError as error:
             raise failed(f'cannot terminate transactional id "{transactional_id}"', error) from error
         else:
             state = found.state
@@ -48,7 +48,7 @@ def run(options: argparse.Namespace) -> int:
             return not_wanted()
         try:
             fenced = await admin.fence_producer(transactional_id)
-        except Refused as error:
+        except BrokerError as error:
             raise failed(f'cannot terminate transactional id "{transactional_id}"', error) from error
         after = row | {"producer_id": fenced.producer_id, "producer_epoch": fenced.producer_epoch, "result": "terminated"}
         return Report(lines_of(options.output, columns, [after]))

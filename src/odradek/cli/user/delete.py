@@ -9,7 +9,7 @@ from odradek.cli.output.table import lines_of
 from odradek.cli.problems import CommandFailed
 from odradek.cli.user.arguments import COLUMNS, add_mechanism_argument, chosen_mechanisms, credential_rows, user_name
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -36,7 +36,7 @@ def run(options: argparse.Namespace) -> int:
             try:
                 if not options.dry_run:
                     await admin.users.delete_password(name, list(credentials))
-            except Refused as error:
+            except BrokerError as error:
                 failures.append(failed(f"cannot delete user {name}", error))
                 continue
             rows += credential_rows(name, credentials, "would be deleted" if options.dry_run else "deleted")

@@ -11,7 +11,7 @@ from odradek.client.admin.core.group_lag import PartitionLag, partition_lags, pa
 from odradek.client.admin.core.offset_calls import FetchOffsets, ListOffsets
 from odradek.client.admin.requesting import Asking, described_topics
 from odradek.client.connection.core.cluster import NO_LEADER
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 
 
 async def log_end_offsets(questions: Asking, partitions: Collection[TopicPartition]) -> dict[TopicPartition, int]:
@@ -23,7 +23,7 @@ async def log_end_offsets(questions: Asking, partitions: Collection[TopicPartiti
     outcomes = await questions.each(ListOffsets(LATEST_TIMESTAMP), led)
     for error in outcomes.refused.values():
         # The topic was deleted between the two requests.
-        if not isinstance(error, Refused) or error.code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+        if not isinstance(error, BrokerError) or error.code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
             raise error
     return outcomes.done
 

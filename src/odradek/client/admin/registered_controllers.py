@@ -10,7 +10,7 @@ from odradek.client.connection.broker_connection import ClientIdentity
 from odradek.client.connection.connector import Connector, connect_plaintext
 from odradek.client.connection.core.address import Address
 from odradek.client.connection.node_pool import NodePool
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 from odradek.protocol.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
 
 CONTROLLERS: Final = 2
@@ -28,5 +28,5 @@ async def registered_controllers(
         connection = await pool.to_any(timeout_s)
         response = await connection.request(DescribeClusterRequest(endpoint_type=CONTROLLERS), DescribeClusterResponse, timeout_s)
     if response.error_code != ErrorCode.NONE:
-        raise Refused(response.error_code, response.error_message)
+        raise BrokerError(response.error_code, response.error_message)
     return {one.broker_id: Address(one.host, one.port) for one in response.brokers}

@@ -20,7 +20,7 @@ from odradek.client.admin.core.replica_calls import Reassignment, Replica
 from odradek.client.admin.core.replication_throttle import RATE_NAMES, limited_replicas
 from odradek.client.admin.replica_layout import cordoned_brokers, ongoing_moves, target_replicas
 from odradek.client.connection.core.cluster import Cluster
-from odradek.client.errors import ClientError, Refused
+from odradek.client.errors import BrokerError, ClientError
 
 if TYPE_CHECKING:
     from odradek.client.admin.admin_client import AdminClient
@@ -158,7 +158,7 @@ def _never_finishes(ongoing: Reassignment) -> bool:
 
 
 def _except(errors: Mapping[TopicPartition, ClientError], code: ErrorCode) -> dict[TopicPartition, ClientError]:
-    return {partition: error for partition, error in errors.items() if not (isinstance(error, Refused) and error.code == code)}
+    return {partition: error for partition, error in errors.items() if not (isinstance(error, BrokerError) and error.code == code)}
 
 
 async def _outdated(admin: AdminClient, moves: Mapping[TopicPartition, Move]) -> dict[TopicPartition, ClientError]:

@@ -14,7 +14,7 @@ from odradek.client.admin.core.missing_replicas import MissingReplica, ReplicaEv
 from odradek.client.admin.core.offset_calls import UNKNOWN_OFFSET
 from odradek.client.admin.core.replica_calls import Reassignment, Replica
 from odradek.client.connection.core.cluster import NO_LEADER, PartitionDescription
-from odradek.client.errors import ClientError, Refused, UnsupportedByBroker
+from odradek.client.errors import BrokerError, ClientError, UnsupportedByBroker
 
 if TYPE_CHECKING:
     from odradek.client.admin.admin_client import AdminClient
@@ -111,7 +111,7 @@ async def _logs(admin: AdminClient, partitions: Mapping[TopicPartition, Partitio
             continue
         logs |= {replica: _Log(end, sizes.get(replica.partition)) for replica, end in ends.done.items()}
         for replica, error in ends.refused.items():
-            logs[replica] = _Log(None, None, is_unreadable=isinstance(error, Refused) and error.code == ErrorCode.KAFKA_STORAGE_ERROR)
+            logs[replica] = _Log(None, None, is_unreadable=isinstance(error, BrokerError) and error.code == ErrorCode.KAFKA_STORAGE_ERROR)
     return logs
 
 

@@ -25,7 +25,7 @@ from odradek.client.admin.core.transaction_calls import (
 from odradek.client.admin.operations import Operations
 from odradek.client.arguments import as_names, as_partition, as_partitions
 from odradek.client.connection.core.keyed_call import Outcomes
-from odradek.client.errors import Refused, UnknownBroker
+from odradek.client.errors import BrokerError, UnknownBroker
 
 # The transaction timeout that Kafka's admin client sends when it fences a producer (its `request.timeout.ms`).
 FENCING_TRANSACTION_TIMEOUT_MS: Final = 30_000
@@ -112,7 +112,7 @@ class TransactionOperations(Operations):
         id_by_producer_id = {found.producer_id: found.transactional_id for found in listed}
         described = await self.describe_transactions(list(id_by_producer_id.values()))
         for error in described.refused.values():
-            if not isinstance(error, Refused) or error.code != ErrorCode.TRANSACTIONAL_ID_NOT_FOUND:
+            if not isinstance(error, BrokerError) or error.code != ErrorCode.TRANSACTIONAL_ID_NOT_FOUND:
                 raise error
         return hanging(candidates, id_by_producer_id, described.done)
 

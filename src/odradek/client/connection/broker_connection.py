@@ -26,7 +26,7 @@ from odradek.client.connection.core.negotiation import UNCHECKED_VERSION_MAX, Br
 from odradek.client.connection.core.negotiation import VERSION as VERSION
 from odradek.client.connection.frame_receiver import SIZE_BYTES, Frame, FrameReceiver
 from odradek.client.connection.streams import SaslStreamReader
-from odradek.client.errors import ClientError, ConnectionLost, Refused, RequestTimedOut, UnsupportedByBroker
+from odradek.client.errors import BrokerError, ClientError, ConnectionLost, RequestTimedOut, UnsupportedByBroker
 from odradek.net.keepalive import limit_retransmission
 from odradek.net.tls_refusal import refusal_of
 from odradek.protocol import apis
@@ -121,7 +121,7 @@ class Connection:
 
         Raises:
             ConnectionLost: the connection closed before the response arrived.
-            Refused: the response has an error code.
+            BrokerError: the response has an error code.
         """
         asked = ApiVersionsRequest(
             client_software_name=self._identity.software_name, client_software_version=self._identity.software_version
@@ -132,7 +132,7 @@ class Connection:
             again = asked if version >= ApiVersionsRequest.FLEXIBLE_VERSION_MIN else ApiVersionsRequest()
             response = await self._negotiate_in(again, version, timeout_s)
         if response.error_code != ErrorCode.NONE:
-            raise Refused(response.error_code)
+            raise BrokerError(response.error_code)
         self._versions = BrokerVersions(response.api_keys, response.finalized_features)
 
     async def request(

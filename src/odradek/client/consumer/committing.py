@@ -21,7 +21,7 @@ from odradek.client.consumer.core.positions import PartitionState, Positions
 from odradek.client.consumer.errors import CommitFailed, ConsumerClosed
 from odradek.client.consumer.expiring_calls import ExpiringCalls
 from odradek.client.consumer.group_member import GroupMember
-from odradek.client.errors import ClientError, DeadlinePassed, Refused
+from odradek.client.errors import BrokerError, ClientError, OperationTimedOut
 from odradek.client.runtime.client_tasks import ClientTasks
 
 log = logging.getLogger("odradek.client")
@@ -160,9 +160,9 @@ class OffsetCommitter:
                 # A heartbeat response with the new epoch is on its way.
                 await asyncio.sleep(STALE_EPOCH_RETRY_S)
 
-    async def _send(self, call: CommitOffsets, deadline: Deadline) -> Refused | None:
+    async def _send(self, call: CommitOffsets, deadline: Deadline) -> BrokerError | None:
         if deadline.remaining_s() == 0:
-            raise DeadlinePassed(f"the commit was not sent within {deadline.timeout_s:.3g} s, because an earlier one had not finished")
+            raise OperationTimedOut(f"the commit was not sent within {deadline.timeout_s:.3g} s, because an earlier one had not finished")
         errors = (await self._requester.ask(call, [self._group_id], deadline)).single()
         return next((error for error in errors.values() if error is not None), None)
 

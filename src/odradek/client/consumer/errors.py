@@ -6,7 +6,7 @@ from typing import final
 
 from odradek.base.errors import Misuse
 from odradek.base.identifiers import TopicPartition
-from odradek.client.errors import ClientError, Refused
+from odradek.client.errors import BrokerError, ClientError
 
 
 @final
@@ -18,7 +18,7 @@ class ConsumerClosed(Misuse):
 
 
 @final
-class CommitFailed(Refused):
+class CommitFailed(BrokerError):
     """The group has rebalanced, so the offsets were not committed (`CommitFailedException`). The new owner reads the records again."""
 
 

@@ -29,7 +29,7 @@ from odradek.client.consumer.core.malformed_batch import intact_prefix, locate_m
 from odradek.client.consumer.core.positions import NO_EPOCH, NO_REPLICA, PARTS_MAX, PartitionState, Positions
 from odradek.client.consumer.core.quiet_brokers import QuietBrokers
 from odradek.client.consumer.core.truncation import ASKED_BY_CONSUMERS_SINCE, Doubt, Truncation, each_end, question, settle
-from odradek.client.errors import ClientError, Refused, UnsupportedByBroker
+from odradek.client.errors import BrokerError, ClientError, UnsupportedByBroker
 from odradek.client.history.consumer_history import ConsumerHistory, FetchSource
 from odradek.client.metrics.core.statistics import Counters
 from odradek.client.runtime.signals import Signal
@@ -384,7 +384,7 @@ class Fetcher:
                 self._on_out_of_range(partition)
                 self.arrived.set()
             case code:
-                state.error = Refused(code)
+                state.error = BrokerError(code)
                 self.arrived.set()
         return True
 

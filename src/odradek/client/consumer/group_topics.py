@@ -10,7 +10,7 @@ from odradek.client.connection.requester import Deadline, Requester
 from odradek.client.connection.topic_leaders import TopicLeaders
 from odradek.client.consumer.core.positions import Positions
 from odradek.client.consumer.core.subscription import Subscription
-from odradek.client.errors import ClientError, Refused
+from odradek.client.errors import BrokerError, ClientError
 
 # Waiting does not help with these errors, unlike with a topic that does not exist yet.
 _REASONS: Final[Mapping[int, str]] = {
@@ -66,7 +66,7 @@ class WatchedTopics:
             return self._leaders.rejection
         for name in self.subscription.names:
             if (code := self._leaders.error_of(name)) in _REASONS:
-                return Refused(code, f"{name!r} {_REASONS[code]}")
+                return BrokerError(code, f"{name!r} {_REASONS[code]}")
         return None
 
     async def watch(self, topics: Collection[str]) -> dict[str, int]:

@@ -16,7 +16,7 @@ from odradek.client.connection.requester import Deadline, Requester
 from odradek.client.consumer.core.fetch_calls import PARTITION_BYTES_MAX, FetchBatches, FetchedBatches, IsolationLevel, RememberedLeaders
 from odradek.client.consumer.core.malformed_batch import locate_malformed
 from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 from odradek.records.batch import decode_records, iterate_batches
 from odradek.records.header import CURRENT_MAGIC
 from odradek.records.record import Record
@@ -107,7 +107,7 @@ class PartitionReader:
             call = FetchBatches({partition: wanted.first}, self._leaders, self._isolation_level, self._fetch_bytes_max)
             try:
                 fetched = (await self._requester.ask(call, [partition], self._deadline())).single()
-            except Refused as error:
+            except BrokerError as error:
                 if error.code != ErrorCode.OFFSET_OUT_OF_RANGE or not await self._begins_later(plan, partition):
                     raise
                 continue

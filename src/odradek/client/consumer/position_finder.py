@@ -22,7 +22,7 @@ from odradek.client.consumer.core.positions import NO_EPOCH, PartitionState, Pos
 from odradek.client.consumer.core.truncation import Truncation
 from odradek.client.consumer.errors import NoOffset as NoOffset
 from odradek.client.consumer.errors import RecordsLost as RecordsLost
-from odradek.client.errors import ClientError, Refused
+from odradek.client.errors import BrokerError, ClientError
 from odradek.client.runtime.client_tasks import report_failure
 from odradek.config.group.offset_reset import duration_ms
 from odradek.protocol.message import Message
@@ -177,7 +177,7 @@ class PositionFinder:
                 for timestamp in dict.fromkeys(state.reset_to for state in self._pending(states, lookup)):
                     if timestamp is not None:
                         await self._find_by_time([state for state in self._pending(states, lookup) if state.reset_to == timestamp], lookup)
-            except Refused as error:
+            except BrokerError as error:
                 for state in self._pending(states, lookup):
                     self._fail(state, error)
             except ClientError:
@@ -187,7 +187,7 @@ class PositionFinder:
                 failure = report_failure("positions", error)
                 for state in self._pending(states, lookup):
                     state.error = failure
-            if self._pending(states, lookup) or any(isinstance(state.error, Refused) for state in states):
+            if self._pending(states, lookup) or any(isinstance(state.error, BrokerError) for state in states):
                 await asyncio.sleep(RETRY_S)
         finally:
             for state in states:
@@ -207,7 +207,7 @@ class PositionFinder:
         unknown = [state for state in self._pending(states, lookup) if state.reset_to is None]
         try:
             committed = await self.committed([state.partition for state in unknown])
-        except Refused as error:
+        except BrokerError as error:
             if error.code not in _TOPIC_ERRORS:
                 raise
             await self._isolate_topic_error(unknown, lookup, error)
@@ -228,7 +228,7 @@ class PositionFinder:
         if unknown:
             self._on_found()
 
-    async def _isolate_topic_error(self, states: Sequence[PartitionState], lookup: object, error: Refused) -> None:
+    async def _isolate_topic_error(self, states: Sequence[PartitionState], lookup: object, error: BrokerError) -> None:
         """Repeat a failed lookup for each topic, so that the error affects only its own partitions."""
         by_topic: dict[str, list[PartitionState]] = {}
         for state in states:
@@ -268,7 +268,7 @@ class PositionFinder:
             for partition in call.lookup.leader_epochs:
                 self._unknown_since_s.pop(partition, None)
         for state in self._pending(states, lookup):
-            if isinstance(error := refused.get(state.partition), Refused):
+            if isinstance(error := refused.get(state.partition), BrokerError):
                 self._fail(state, error)
 
     def _report_reset(self, state: PartitionState, offset: int) -> None:
@@ -294,7 +294,7 @@ class PositionFinder:
             )
         self._starting_at_end.discard(state.partition)
 
-    def _fail(self, state: PartitionState, error: Refused) -> None:
+    def _fail(self, state: PartitionState, error: BrokerError) -> None:
         if error.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
             # The broker may not have learned of a new partition yet, or may be cut off from the cluster.
             now_s = asyncio.get_running_loop().time()
@@ -302,7 +302,7 @@ class PositionFinder:
             if now_s - self._unknown_since_s.setdefault(state.partition, now_s) < UNKNOWN_S_MAX:
                 return
             del self._unknown_since_s[state.partition]
-            error = Refused(error.code, f"the partition {state.partition} does not exist")
+            error = BrokerError(error.code, f"the partition {state.partition} does not exist")
         state.error = error
 
     def _reset_policy(self, partition: TopicPartition) -> str:

@@ -19,7 +19,7 @@ from odradek.client.consumer.errors import CommitFailed
 from odradek.client.consumer.fetcher import Fetcher
 from odradek.client.consumer.position_finder import RETRY_S, PositionFinder
 from odradek.client.consumer.record_delivery import RecordDelivery
-from odradek.client.errors import BrokerError, DeadlinePassed
+from odradek.client.errors import BrokerError, OperationTimedOut
 from odradek.client.history.consumer_history import ConsumerHistory
 from odradek.config.group.offset_reset import OffsetResetStrategy
 
@@ -225,7 +225,7 @@ class ReadingPositions(ABC):
                 state.error = None
                 raise error
             if deadline.remaining_s() == 0:
-                raise DeadlinePassed(f"the position of {partition} was not found within {self._timeout_s:.3g} s")
+                raise OperationTimedOut(f"the position of {partition} was not found within {self._timeout_s:.3g} s")
             self._finder.begin()
             await asyncio.sleep(RETRY_S / 10)
         return position

@@ -419,9 +419,6 @@ class Producer(BulkSending[SentKey, SentValue], TransactionalSending, ClosedWhen
         needed, self._placement.size_rejected = self._placement.size_rejected, 0
         await self._unfinished.until_at_most(min(self._buffer_size // 2, self._buffer_size - needed), self._block_s)
 
-    # The released name.
-    room = wait_for_buffer_space
-
     async def flush(self, *, timeout_s: float | None = None) -> None:
         """Send the buffered records without lingering, and wait until they are delivered or have failed.
 

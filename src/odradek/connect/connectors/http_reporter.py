@@ -9,7 +9,7 @@ from typing import final
 from odradek.base.error_codes import ErrorCode
 from odradek.client.admin.admin import Admin
 from odradek.client.admin.core.topic_calls import NewTopic
-from odradek.client.errors import ClientError, Refused
+from odradek.client.errors import BrokerError, ClientError
 from odradek.client.producer.producer import Producer
 from odradek.connect.converters.json_text import json_bytes
 from odradek.connect.data.record import ConnectRecord
@@ -76,7 +76,7 @@ class Reporter:
         async with Admin(settings=self._client_settings(self._settings.reporter_admin)) as admin:
             try:
                 (await admin.create_topics({topic: plan})).single()
-            except Refused as error:
+            except BrokerError as error:
                 if error.code != ErrorCode.TOPIC_ALREADY_EXISTS:
                     raise
         self._created.add(topic)

@@ -14,6 +14,7 @@ from odradek.connect.databases.deadlines import Deadlines
 from odradek.connect.databases.library import sqlalchemy
 from odradek.connect.databases.postgres import libpq
 from odradek.connect.databases.postgres.text_format import SESSION_SETTINGS
+from odradek.connect.databases.upgrades import without_pg8000_options
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.tls import Tls
 
@@ -53,8 +54,9 @@ class Connections:
             options["connect_args"] = {"check_same_thread": False}
         elif self.has_postgresql_driver:
             driver, query = "postgresql+psycopg", {}
+            url_options = libpq.url_options(without_pg8000_options(address.query), address.startup)
             # Prepared statements would fail after a table was altered, and behind a transaction pooler.
-            options["connect_args"] = {**libpq.url_options(address.query, address.startup), "prepare_threshold": None}
+            options["connect_args"] = {**url_options, "prepare_threshold": None}
             options["use_native_hstore"] = False
         if address.driver.startswith(("sqlite", "mysql")):
             # JSON stays text, so that no number in it passes through a float.

@@ -35,13 +35,8 @@ SourceOffset = Mapping[str, Any]
 # A source partition with this field holds state that survives a reset of the offsets. The REST API does not list it.
 RETAINED: Final = "odradek_retained"
 
-# Connectors that were written for an earlier release define and call these names.
-_FORMER_NAMES: Final = {
-    "ignored_settings": "inert",
-    "task_configs": "divide",
-    "supports_exactly_once": "goes_on_exactly",
-    "validate_offset": "offset_complaint",
-}
+# Ignoring one of these overrides would turn off a check, so a connector that has one fails on import.
+_REJECTED_NAMES: Final = {"goes_on_exactly": "supports_exactly_once", "offset_complaint": "validate_offset"}
 
 
 class TaskContext(Protocol):
@@ -93,13 +88,15 @@ class Connector(Generic[S]):
 
     def __init_subclass__(cls, **options: object) -> None:
         super().__init_subclass__(**options)
-        for name, former in _FORMER_NAMES.items():
-            # The most derived definition, under either name, is available under both.
-            for attributes in map(vars, cls.__mro__):
-                if (defined := name if name in attributes else former) in attributes:
-                    setattr(cls, name, attributes[defined])
-                    setattr(cls, former, attributes[defined])
-                    break
+        for rejected, name in _REJECTED_NAMES.items():
+            if hasattr(cls, rejected):
+                raise TypeError(f"{cls.__qualname__} defines {rejected}, which the worker does not use: rename it to {name}")
+        # `divide` is a second name of `task_configs`. The most derived definition is available under both.
+        for attributes in map(vars, cls.__mro__):
+            if (definition := attributes.get("task_configs", attributes.get("divide"))) is not None:
+                for name in ("task_configs", "divide"):
+                    setattr(cls, name, definition)
+                break
         for base in cls.__dict__.get("__orig_bases__", ()):
             for given in get_args(base):
                 if isinstance(given, type):

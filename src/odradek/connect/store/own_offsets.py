@@ -17,7 +17,7 @@ from odradek.client.admin.admin import Admin
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.client.consumer.consumer import Consumer
-from odradek.client.errors import ClientError, Refused
+from odradek.client.errors import BrokerError, ClientError
 from odradek.client.history.checking import check_positions
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.history.core.position import LogPosition
@@ -95,7 +95,7 @@ class OwnOffsets:
         new = NewTopic(self._worker.offset_storage_partitions, min(replicas, brokers), {"cleanup.policy": "compact"})
         try:
             (await admin.create_topics({self.topic: new})).single()
-        except Refused as error:
+        except BrokerError as error:
             if error.code != ErrorCode.TOPIC_ALREADY_EXISTS:
                 raise
         else:

@@ -131,7 +131,7 @@ async def sent_to(producer: Producer, one: Outgoing) -> Delivery:
                 one.topic, one.value, key=one.key, partition=one.partition, headers=one.headers, timestamp_ms=one.timestamp_ms
             )
         except BufferFull:
-            await producer.room()
+            await producer.wait_for_buffer_space()
 
 
 def places_of(records: Sequence[ConnectRecord]) -> Places:

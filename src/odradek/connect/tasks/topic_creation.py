@@ -12,7 +12,7 @@ from odradek.base.errors import SettingError
 from odradek.base.java.regex import compile_pattern
 from odradek.client.admin.admin import Admin
 from odradek.client.admin.core.topic_calls import NewTopic
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 from odradek.connect.client_settings import ClientSettings
 
 PREFIX: Final = "topic.creation."
@@ -97,6 +97,6 @@ class TopicCreation:
         async with Admin(settings=self._client.admin()) as admin:
             try:
                 (await admin.create_topics({name: new})).single()
-            except Refused as error:
+            except BrokerError as error:
                 if error.code != ErrorCode.TOPIC_ALREADY_EXISTS:
                     raise

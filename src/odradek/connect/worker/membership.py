@@ -15,7 +15,7 @@ from typing import Final, Protocol, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import StartRefused
-from odradek.client.errors import ClientError, Refused
+from odradek.client.errors import BrokerError, ClientError
 from odradek.connect.core.configs import Configs, TaskId
 from odradek.connect.core.group_messages import PROTOCOL, PROTOCOL_TYPE, Assignment, Claim
 from odradek.connect.core.reconciling import configured
@@ -138,7 +138,7 @@ class GroupMember:
                     if not await self._membership.stay(self._pause):
                         self._lose()
                 except (ClientError, StoreFailed) as error:
-                    if isinstance(error, Refused):
+                    if isinstance(error, BrokerError):
                         self._heed(error)
                     log.warning("cannot reach the coordinator of the Connect group", extra={"reason": str(error)})
                     if not self._membership.is_in_session:
@@ -230,7 +230,7 @@ class GroupMember:
                 await self._has_to_join.wait()
         return self._has_to_join.is_set() or (self._join_again_s is not None and loop.time() >= self._join_again_s)
 
-    def _heed(self, refused: Refused) -> None:
+    def _heed(self, refused: BrokerError) -> None:
         """Handle a coordinator error. Raises StartRefused if the group's members use another protocol."""
         if refused.code in FORGOTTEN:
             self._lose()

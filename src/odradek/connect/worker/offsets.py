@@ -15,7 +15,7 @@ from odradek.base.json_value import JsonObject, JsonValue
 from odradek.changes.copy_config import COPY_ID
 from odradek.client.admin.admin import Admin
 from odradek.client.admin.core.offset_calls import Committed
-from odradek.client.errors import ClientError, Refused
+from odradek.client.errors import BrokerError, ClientError
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.core.configs import TargetState
 from odradek.connect.core.offset_entries import REQUESTS_PREFIX
@@ -136,7 +136,7 @@ class ConnectorOffsets:
         try:
             async with Admin(settings=self._client.of_connector(config).admin()) as admin:
                 (await admin.delete_groups([self._group(name)])).single()
-        except Refused as error:
+        except BrokerError as error:
             if error.code != ErrorCode.GROUP_ID_NOT_FOUND:
                 raise _failed(name, error) from error
         except ClientError as error:
@@ -247,7 +247,7 @@ class ConnectorOffsets:
         removed = [place for place, offset in places.items() if offset is None]
         try:
             async with Admin(settings=self._client.of_connector(self._connectors.config(name)).admin()) as admin:
-                errors: dict[TopicPartition, Refused | None] = {}
+                errors: dict[TopicPartition, BrokerError | None] = {}
                 if set_to:
                     errors |= await admin.commit_offsets(self._group(name), set_to)
                 if removed:
@@ -280,7 +280,7 @@ def _reject_copy(name: str, config: Mapping[str, str]) -> None:
 
 def _failed(name: str, error: ClientError) -> HttpRefusal:
     message = f"Failed to alter consumer group offsets for connector {name}: {error}"
-    if isinstance(error, Refused) and error.code in _GROUP_HAS_MEMBERS:
+    if isinstance(error, BrokerError) and error.code in _GROUP_HAS_MEMBERS:
         # `odradek connect offsets --reset` retries when it finds these words, which Kafka's message has too.
         message += ". Either its tasks haven't stopped completely yet or other consumers use the group: wait for them to leave and retry"
     return HttpRefusal(500, message)

@@ -10,7 +10,7 @@ from odradek.cli.kafka_scripts.common.cluster_access import BOOTSTRAP, ClusterAc
 from odradek.cli.kafka_scripts.common.script_options import OptionMistake, Options, OptionTable
 from odradek.cli.kafka_scripts.script import Script
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.errors import Refused, UnsupportedByBroker
+from odradek.client.errors import BrokerError, UnsupportedByBroker
 
 OPTIONS: Final = OptionTable("""
 --bootstrap-server HOST:PORT,...  the brokers to connect to
@@ -57,8 +57,8 @@ def run(options: Options) -> int:
 async def _unregister_controller(admin: AdminClient, node_id: int) -> None:
     try:
         await admin.unregister_controller(node_id)
-    except (Refused, UnsupportedByBroker) as error:
-        if isinstance(error, Refused) and error.code != ErrorCode.UNSUPPORTED_VERSION:
+    except (BrokerError, UnsupportedByBroker) as error:
+        if isinstance(error, BrokerError) and error.code != ErrorCode.UNSUPPORTED_VERSION:
             raise
         print("The target cluster does not support the controller unregistration API.")
     else:

@@ -25,7 +25,7 @@ from odradek.client.connection.core.keyed_call import ApiResult, Ask, Call, K, L
 from odradek.client.connection.core.lookups import ControllerLookup, KnownBroker
 from odradek.client.connection.node_pool import NodePool
 from odradek.client.connection.requester import Deadline, Requester
-from odradek.client.errors import ClientError, DeadlinePassed, NoBrokerReached
+from odradek.client.errors import ClientError, NoBrokersAvailable, OperationTimedOut
 from odradek.protocol.message import Message
 
 ResponseType = TypeVar("ResponseType", bound=Message)
@@ -184,13 +184,13 @@ async def _reached(addresses: Sequence[Address], connector: Connector, timeout_s
             try:
                 await pool.to_any(deadline.remaining_s())
                 break
-            except NoBrokerReached as error:
+            except NoBrokersAvailable as error:
                 if refused:
                     raise refused[0] from error
                 if not has_said and not await _is_any_known(addresses):
                     raise ClientError(f"No resolvable bootstrap urls given in bootstrap.servers: {error}") from error
                 if deadline.remaining_s() <= PAUSE_S:
-                    raise DeadlinePassed(f"Timed out waiting for a node assignment: {error}") from error
+                    raise OperationTimedOut(f"Timed out waiting for a node assignment: {error}") from error
                 if not has_said:
                     print(f"waiting for {error}", file=sys.stderr)
                 has_said = True

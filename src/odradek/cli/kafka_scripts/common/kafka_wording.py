@@ -7,7 +7,7 @@ from typing import Final
 
 from odradek.base.error_codes import ErrorCode, error_entry
 from odradek.base.errors import OdradekError
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 
 _PACKAGE: Final = "org.apache.kafka.common.errors."
 # Exception classes whose names cannot be derived from the error code's name.
@@ -31,14 +31,14 @@ _SENTENCES: Final[Mapping[int, str]] = {
 
 def sentence(error: OdradekError) -> str:
     """Return the broker's error message, or else the Java client's default message for the error code."""
-    if not isinstance(error, Refused):
+    if not isinstance(error, BrokerError):
         return str(error)
     return _SENTENCES.get(error.code, error.message) if error.message == error_entry(error.code).sentence else error.message
 
 
 def exception(error: OdradekError) -> str:
     """Return the error message prefixed with Kafka's exception class."""
-    if not isinstance(error, Refused):
+    if not isinstance(error, BrokerError):
         return str(error)
     name = _CLASSES.get(error.code) or f"{''.join(part.capitalize() for part in error.name.split('_'))}Exception"
     return f"{_PACKAGE}{name}: {sentence(error)}"

@@ -10,7 +10,7 @@ from odradek.cli.kafka_scripts.common.cluster_access import ClusterAccess
 from odradek.cli.kafka_scripts.configs.configured_entities import BROKERS, CLIENT_METRICS, DEFAULT, GROUPS, LOGGERS, TOPICS, Entities
 from odradek.client.admin.core.cluster_calls import WHOLE_CLUSTER
 from odradek.client.admin.core.config_calls import AlterSettings, ListResources, Resource
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 from odradek.config.resource_type import ConfigSource, ResourceType
 from odradek.protocol.messages.describe_configs import (
     DescribeConfigsRequest,
@@ -100,7 +100,7 @@ async def settings_of(cluster: ClusterAccess, resource: Resource, *, is_all: boo
     response = await cluster.request(request, DescribeConfigsResponse, broker_id=broker_id)
     (found,) = response.results
     if found.error_code != ErrorCode.NONE:
-        raise Refused(found.error_code, found.error_message)
+        raise BrokerError(found.error_code, found.error_message)
     own = None if is_all else _own_source(resource.kind, resource.name)
     return sorted((one for one in found.configs if own is None or one.config_source == own), key=lambda one: one.name)
 

@@ -16,7 +16,7 @@ from odradek.cli.kafka_scripts.common.script_options import OptionMistake, Optio
 from odradek.cli.kafka_scripts.script import FAILED, Script
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.group_listing import GroupListing
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 
 OPTIONS: Final = OptionTable("""
 --bootstrap-server HOST:PORT,...  the brokers to connect to
@@ -191,7 +191,7 @@ async def _delete(admin: AdminClient, groups: Sequence[str]) -> None:
         return
     print("\nError: Deletion of some consumer groups failed:")
     for group, error in outcomes.refused.items():
-        told = exception(error) if isinstance(error, Refused) else str(error)
+        told = exception(error) if isinstance(error, BrokerError) else str(error)
         print(f"* Group '{group}' could not be deleted due to: {told}")
     if done:
         print(f"\nThese consumer groups were deleted successfully: '{done}'")

@@ -20,7 +20,7 @@ from odradek.cli.kafka_scripts.groups.group_descriptions import print_table
 from odradek.cli.problems import CommandFailed
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.offset_plan import ResetTarget, ShiftBy, ToCurrent, ToEarliest, ToGiven, ToLatest, ToOffset, ToTimestamp
-from odradek.client.errors import ClientError, Refused
+from odradek.client.errors import BrokerError, ClientError
 
 _TARGETS: Final[Mapping[str, ResetTarget]] = {"to-earliest": ToEarliest(), "to-latest": ToLatest(), "to-current": ToCurrent()}
 _UNKNOWN_PARTITION: Final = -1
@@ -34,7 +34,7 @@ async def reset(admin: AdminClient, group_ids: Sequence[str], options: Options) 
     for group_id in group_ids:
         refusal = described.refused.get(group_id)
         # A missing group is fine, because the first commit creates it.
-        if refusal is not None and not (isinstance(refusal, Refused) and refusal.code == ErrorCode.GROUP_ID_NOT_FOUND):
+        if refusal is not None and not (isinstance(refusal, BrokerError) and refusal.code == ErrorCode.GROUP_ID_NOT_FOUND):
             raise refusal
         group = described.done.get(group_id)
         plan[group_id] = {}
@@ -78,7 +78,7 @@ async def _planned(admin: AdminClient, group_id: str, group_ids: Sequence[str], 
     else:
         partitions, missing = await selected_partitions(admin, options.values("topic"))
         if missing:
-            raise Refused(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+            raise BrokerError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
     found = await admin.plan_offsets(target, partitions, committed)
     for warning in found.warnings:
         print(f"warning: {warning}", file=sys.stderr)
@@ -131,12 +131,12 @@ async def delete_offsets(admin: AdminClient, group_id: str, topics: Sequence[str
     """Delete the committed offsets of topics, and print each partition's result. Raises ClientError or OptionMistake."""
     partitions, missing = await selected_partitions(admin, topics)
     errors: dict[TopicPartition, ClientError | None] = {
-        TopicPartition(name, _UNKNOWN_PARTITION): Refused(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION) for name in missing
+        TopicPartition(name, _UNKNOWN_PARTITION): BrokerError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION) for name in missing
     }
     refusal: ClientError | None = None
     try:
         errors |= await admin.delete_offsets(group_id, partitions)
-    except Refused as error:
+    except BrokerError as error:
         refusal = error
         errors |= dict.fromkeys(partitions, error)
     if refusal is not None:

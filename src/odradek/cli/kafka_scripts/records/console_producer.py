@@ -128,7 +128,7 @@ async def _produce(options: Options, bootstrap: str, settings: Mapping[str, str]
                     delivery = producer.send(topic, record.value, key=record.key, headers=record.headers)
                     break
                 except BufferFull:
-                    await producer.room()
+                    await producer.wait_for_buffer_space()
             if options.has("sync"):
                 await delivery
             under_way.append(delivery)

@@ -289,7 +289,7 @@ class _Test:
                 delivery = producer.send(self._topic, value, key=key)
                 break
             except BufferFull:
-                await producer.room()
+                await producer.wait_for_buffer_space()
         delivery.tell_when_done(partial(self._done, delivery, len(value), sent_s, figures))
 
     def _done(self, delivery: Delivery, size: int, sent_s: float, figures: Sequence[_Figures]) -> None:

@@ -14,7 +14,7 @@ from odradek.cli.kafka_scripts.common.partition_file import partitions_in
 from odradek.cli.kafka_scripts.common.script_options import OptionMistake, Options, OptionTable
 from odradek.cli.kafka_scripts.script import FAILED, Script
 from odradek.client.admin.core.replica_calls import ElectLeaders
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 
 OPTIONS: Final = OptionTable("""
 --bootstrap-server HOST:PORT,...  the brokers to connect to
@@ -55,7 +55,7 @@ def run(options: Options) -> int:
         if outcomes.done:
             print(f"Successfully completed leader election ({kind}) for partitions {_listed(list(outcomes.done))}")
         idle = [
-            one for one, error in outcomes.refused.items() if isinstance(error, Refused) and error.code == ErrorCode.ELECTION_NOT_NEEDED
+            one for one, error in outcomes.refused.items() if isinstance(error, BrokerError) and error.code == ErrorCode.ELECTION_NOT_NEEDED
         ]
         # With `--all-topic-partitions`, Kafka lists only the partitions that needed an election.
         if idle and named:

@@ -11,7 +11,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import OdradekError
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.replica_calls import Replica
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 from odradek.config.broker.dynamic import REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND
 
 RATE_NAME: Final = REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND.name
@@ -62,7 +62,7 @@ async def begin_moves(admin: AdminClient, directories: Directories, timeout_s: f
     while left:
         outcomes = await admin.log_directories.move(left)
         for replica, error in outcomes.refused.items():
-            if not isinstance(error, Refused) or error.code != ErrorCode.REPLICA_NOT_AVAILABLE:
+            if not isinstance(error, BrokerError) or error.code != ErrorCode.REPLICA_NOT_AVAILABLE:
                 raise MovesRefused(f"Failed to alter dir for {_name(replica)}: {error}")
         for replica in sorted(outcomes.done):
             # Kafka ends this line with a space.

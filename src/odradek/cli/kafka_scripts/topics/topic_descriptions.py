@@ -14,7 +14,7 @@ from odradek.cli.kafka_scripts.common.cluster_access import ClusterAccess
 from odradek.cli.kafka_scripts.common.script_options import Options
 from odradek.client.admin.core.topic_calls import DescribeTopicSettings, TopicSetting
 from odradek.client.connection.core.cluster import NO_LEADER
-from odradek.client.errors import Refused, UnsupportedByBroker
+from odradek.client.errors import BrokerError, UnsupportedByBroker
 from odradek.protocol.messages.describe_topic_partitions import (
     DescribeTopicPartitionsRequest,
     DescribeTopicPartitionsRequestCursor,
@@ -132,7 +132,7 @@ async def _described(cluster: ClusterAccess, names: Sequence[str]) -> dict[str, 
             return await _described_by_older(cluster, names)
         for topic in response.topics:
             if topic.error_code != ErrorCode.NONE:
-                raise Refused(topic.error_code)
+                raise BrokerError(topic.error_code)
             found.setdefault(topic.name or "", (topic.topic_id, []))[1].extend(
                 Partition(
                     one.partition_index,
@@ -165,7 +165,7 @@ async def _described_by_older(cluster: ClusterAccess, names: Sequence[str]) -> d
 async def _moves(cluster: ClusterAccess) -> dict[tuple[str, int], Move]:
     try:
         response = await cluster.request(ListPartitionReassignmentsRequest(), ListPartitionReassignmentsResponse)
-    except Refused, UnsupportedByBroker:
+    except BrokerError, UnsupportedByBroker:
         # A principal that may not list reassignments can still describe topics.
         return {}
     return {

@@ -14,7 +14,7 @@ from odradek.cli.kafka_scripts.common.script_options import OptionMistake, Optio
 from odradek.cli.kafka_scripts.common.topic_filter import chosen
 from odradek.cli.kafka_scripts.script import FAILED, Script
 from odradek.client.admin.core.topic_calls import DEFAULT, AddPartitions, CreateTopics, DeleteTopics, NewTopic
-from odradek.client.errors import ClientError, Refused
+from odradek.client.errors import BrokerError, ClientError
 
 OPTIONS: Final = OptionTable("""
 --bootstrap-server HOST:PORT,...  the brokers to connect to
@@ -126,7 +126,7 @@ async def _create(cluster: ClusterAccess, options: Options) -> None:
     )
     try:
         (await cluster.ask(CreateTopics({name: topic}, is_dry_run=False), [name])).single()
-    except Refused as error:
+    except BrokerError as error:
         if error.code == ErrorCode.TOPIC_ALREADY_EXISTS and options.has("if-not-exists"):
             return
         raise

@@ -9,7 +9,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.client.admin.core.cluster_calls import AT_CONTROLLER
 from odradek.client.connection.core.keyed_call import ApiResult, Ask, in_parts
 from odradek.client.connection.core.lookups import ControllerLookup
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 from odradek.protocol.field_versions import METADATA_TOPIC_AUTHORIZED_OPERATIONS_SINCE
 from odradek.protocol.message import Message
 from odradek.protocol.messages.create_acls import AclCreation, CreateAclsRequest, CreateAclsResponse
@@ -100,7 +100,7 @@ class DeleteAcls:
             if result.error_code != ErrorCode.NONE:
                 api_result.add_error(key, result.error_code, result.error_message, AT_CONTROLLER)
             elif failed is not None:
-                api_result.refused[key] = Refused(failed.error_code, failed.error_message)
+                api_result.refused[key] = BrokerError(failed.error_code, failed.error_message)
             else:
                 api_result.done[key] = [_acl(one.resource_type, one.resource_name, one.pattern_type, one) for one in result.matching_acls]
         return api_result

@@ -20,7 +20,7 @@ from odradek.client.admin.core.group_description import (
 from odradek.client.admin.core.group_listing import LISTING_RULE
 from odradek.client.connection.core.keyed_call import AT_COORDINATOR, ApiResult, Ask, in_parts
 from odradek.client.connection.core.lookups import CoordinatorKind, CoordinatorLookup, KnownBroker
-from odradek.client.errors import ClientError, Refused
+from odradek.client.errors import BrokerError, ClientError
 from odradek.config.resource_type import ResourceType
 from odradek.protocol.field_versions import LEAVE_GROUP_MEMBERS_SINCE
 from odradek.protocol.message import Message
@@ -88,7 +88,7 @@ class DescribeGroups:
             # Before version 6 a group that does not exist is described as dead.
             code = ErrorCode.GROUP_ID_NOT_FOUND if not group.error_code and group.group_state == DEAD else group.error_code
             if code == ErrorCode.GROUP_ID_NOT_FOUND:
-                api_result.refused[group_id] = Refused(code, self._not_found_message_of_classic.get(group_id) or group.error_message)
+                api_result.refused[group_id] = BrokerError(code, self._not_found_message_of_classic.get(group_id) or group.error_message)
             elif code != ErrorCode.NONE:
                 api_result.add_error(group_id, code, group.error_message, AT_COORDINATOR)
             elif group.protocol_type not in self._protocol_types:
@@ -140,7 +140,7 @@ class DescribeSessionTimeouts:
             if values and values[0] is not None:
                 api_result.done[result.resource_name] = int(values[0])
             else:
-                api_result.refused[result.resource_name] = Refused(result.error_code, result.error_message)
+                api_result.refused[result.resource_name] = BrokerError(result.error_code, result.error_message)
         return api_result
 
 
@@ -161,15 +161,15 @@ class RemoveMembers:
             request = LeaveGroupRequest(group_id=group_id, members=self._members)
             yield Ask(request, LeaveGroupResponse, [group_id], version_min=LEAVE_GROUP_MEMBERS_SINCE)
 
-    def read(self, node_id: int, ask: Ask[str], response: Message) -> ApiResult[str, dict[str, Refused | None]]:
+    def read(self, node_id: int, ask: Ask[str], response: Message) -> ApiResult[str, dict[str, BrokerError | None]]:
         assert isinstance(response, LeaveGroupResponse)
         (group_id,) = ask.keys
-        api_result: ApiResult[str, dict[str, Refused | None]] = ApiResult()
+        api_result: ApiResult[str, dict[str, BrokerError | None]] = ApiResult()
         if response.error_code != ErrorCode.NONE:
             api_result.add_error(group_id, response.error_code, None, AT_COORDINATOR)
             return api_result
         api_result.done[group_id] = {
-            one.group_instance_id or one.member_id: None if one.error_code == ErrorCode.NONE else Refused(one.error_code)
+            one.group_instance_id or one.member_id: None if one.error_code == ErrorCode.NONE else BrokerError(one.error_code)
             for one in response.members
         }
         return api_result

@@ -11,7 +11,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.core.replica_calls import Replica
 from odradek.client.connection.core.keyed_call import ApiResult, Ask, RetryRule
 from odradek.client.connection.core.lookups import KnownBroker, each_broker
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 from odradek.protocol.message import Message
 from odradek.protocol.messages.alter_replica_log_dirs import (
     AlterReplicaLogDir,
@@ -42,7 +42,7 @@ class LogDirectory:
     replicas: Mapping[TopicPartition, ReplicaFiles]
     total_bytes: int | None
     usable_bytes: int | None
-    error: Refused | None
+    error: BrokerError | None
     # Whether the directory is closed to new replicas (KIP-1066).
     is_cordoned: bool = False
 
@@ -73,7 +73,7 @@ class DescribeLogDirectories:
                 },
                 found.total_bytes if found.total_bytes >= 0 else None,
                 found.usable_bytes if found.usable_bytes >= 0 else None,
-                None if found.error_code == ErrorCode.NONE else Refused(found.error_code),
+                None if found.error_code == ErrorCode.NONE else BrokerError(found.error_code),
                 found.is_cordoned,
             )
             for found in response.results

@@ -17,7 +17,7 @@ from odradek.client.connection.core.keyed_call import AT_COORDINATOR, ApiResult,
 from odradek.client.connection.core.lookups import CoordinatorKind, CoordinatorLookup, LeaderLookup
 from odradek.client.consumer.core.group_membership import GroupMembership
 from odradek.client.consumer.core.offsets import OffsetAndMetadata
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 from odradek.protocol.field_versions import (
     OFFSET_COMMIT_NAME_UNTIL,
     OFFSET_COMMIT_RETENTION_TIME_MS_UNTIL,
@@ -71,7 +71,7 @@ class Committed:
 
 CommittedByPartition = dict[TopicPartition, Committed]
 # The error of each partition, None where there was none.
-ErrorByPartition = dict[TopicPartition, Refused | None]
+ErrorByPartition = dict[TopicPartition, BrokerError | None]
 
 
 @final
@@ -233,9 +233,9 @@ class CommitOffsets:
                     # A retriable coordinator error on one partition applies to all.
                     api_result.add_error(group_id, code, None, self._rule)
                     return api_result
-                error = None if code == ErrorCode.NONE else Refused(code)
+                error = None if code == ErrorCode.NONE else BrokerError(code)
                 if code == ErrorCode.UNKNOWN_TOPIC_ID:
-                    error = Refused(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"the topic {name} that these offsets belong to was deleted")
+                    error = BrokerError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"the topic {name} that these offsets belong to was deleted")
                 errors[TopicPartition(name, partition.partition_index)] = error
         api_result.done[group_id] = errors
         return api_result
@@ -267,7 +267,7 @@ class DeleteOffsets:
             api_result.add_error(group_id, response.error_code, None, AT_COORDINATOR)
             return api_result
         api_result.done[group_id] = {
-            TopicPartition(topic.name, partition.partition_index): Refused(partition.error_code) if partition.error_code else None
+            TopicPartition(topic.name, partition.partition_index): BrokerError(partition.error_code) if partition.error_code else None
             for topic in response.topics
             for partition in topic.partitions
         }

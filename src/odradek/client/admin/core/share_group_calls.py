@@ -11,7 +11,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
 from odradek.client.connection.core.keyed_call import AT_COORDINATOR, ApiResult, Ask, in_parts
 from odradek.client.connection.core.lookups import CoordinatorKind, CoordinatorLookup
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 from odradek.protocol.message import Message
 from odradek.protocol.messages.alter_share_group_offsets import (
     AlterShareGroupOffsetsRequest,
@@ -185,16 +185,16 @@ class AlterShareStarts:
         for group_id in keys:
             yield Ask(AlterShareGroupOffsetsRequest(group_id=group_id, topics=topics), AlterShareGroupOffsetsResponse, [group_id])
 
-    def read(self, node_id: int, ask: Ask[str], response: Message) -> ApiResult[str, dict[TopicPartition, Refused | None]]:
+    def read(self, node_id: int, ask: Ask[str], response: Message) -> ApiResult[str, dict[TopicPartition, BrokerError | None]]:
         assert isinstance(response, AlterShareGroupOffsetsResponse)
         (group_id,) = ask.keys
-        api_result: ApiResult[str, dict[TopicPartition, Refused | None]] = ApiResult()
+        api_result: ApiResult[str, dict[TopicPartition, BrokerError | None]] = ApiResult()
         if response.error_code != ErrorCode.NONE:
             api_result.add_error(group_id, response.error_code, response.error_message, AT_COORDINATOR)
             return api_result
         api_result.done[group_id] = {
             TopicPartition(topic.topic_name, one.partition_index): (
-                None if one.error_code == ErrorCode.NONE else Refused(one.error_code, one.error_message)
+                None if one.error_code == ErrorCode.NONE else BrokerError(one.error_code, one.error_message)
             )
             for topic in response.responses
             for one in topic.partitions
@@ -215,15 +215,15 @@ class DeleteShareStarts:
         for group_id in keys:
             yield Ask(DeleteShareGroupOffsetsRequest(group_id=group_id, topics=topics), DeleteShareGroupOffsetsResponse, [group_id])
 
-    def read(self, node_id: int, ask: Ask[str], response: Message) -> ApiResult[str, dict[str, Refused | None]]:
+    def read(self, node_id: int, ask: Ask[str], response: Message) -> ApiResult[str, dict[str, BrokerError | None]]:
         assert isinstance(response, DeleteShareGroupOffsetsResponse)
         (group_id,) = ask.keys
-        api_result: ApiResult[str, dict[str, Refused | None]] = ApiResult()
+        api_result: ApiResult[str, dict[str, BrokerError | None]] = ApiResult()
         if response.error_code != ErrorCode.NONE:
             api_result.add_error(group_id, response.error_code, response.error_message, AT_COORDINATOR)
             return api_result
         api_result.done[group_id] = {
-            one.topic_name: None if one.error_code == ErrorCode.NONE else Refused(one.error_code, one.error_message)
+            one.topic_name: None if one.error_code == ErrorCode.NONE else BrokerError(one.error_code, one.error_message)
             for one in response.responses
         }
         return api_result

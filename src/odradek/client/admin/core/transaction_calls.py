@@ -13,7 +13,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.base.quick_dataclass import dataclass
 from odradek.client.connection.core.keyed_call import AT_COORDINATOR, ApiResult, Ask, Lookup, RetryRule, in_parts
 from odradek.client.connection.core.lookups import CoordinatorKind, CoordinatorLookup, KnownBroker, LeaderLookup, each_broker
-from odradek.client.errors import ClientError, Refused
+from odradek.client.errors import BrokerError, ClientError
 from odradek.protocol.message import Message
 from odradek.protocol.messages.describe_producers import DescribeProducersRequest, DescribeProducersResponse, TopicRequest
 from odradek.protocol.messages.describe_transactions import DescribeTransactionsRequest, DescribeTransactionsResponse
@@ -167,7 +167,7 @@ def named_as_wanted(listed: Iterable[TransactionListing], pattern: str | None) -
     """The listings whose whole id matches `pattern`, or all if it is None.
 
     Raises:
-        Refused: INVALID_REGULAR_EXPRESSION, as a coordinator would return.
+        BrokerError: INVALID_REGULAR_EXPRESSION, as a coordinator would return.
     """
     if not pattern:
         return list(listed)
@@ -175,7 +175,7 @@ def named_as_wanted(listed: Iterable[TransactionListing], pattern: str | None) -
     from odradek.coordinator.group.consumer import topic_regex
 
     if topic_regex.complaint_about(pattern) is not None:
-        raise Refused(ErrorCode.INVALID_REGULAR_EXPRESSION)
+        raise BrokerError(ErrorCode.INVALID_REGULAR_EXPRESSION)
     listed = list(listed)
     names = topic_regex.matching(pattern, {found.transactional_id for found in listed})
     return [found for found in listed if found.transactional_id in names]

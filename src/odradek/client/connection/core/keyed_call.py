@@ -18,7 +18,7 @@ from typing import Final, Generic, Protocol, TypeVar, final
 from odradek.base.error_codes import ErrorCode
 from odradek.base.quick_dataclass import dataclass
 from odradek.client.connection.core.cluster import Broker
-from odradek.client.errors import ClientError, Refused
+from odradek.client.errors import BrokerError, ClientError
 from odradek.protocol.message import Message
 
 K = TypeVar("K")
@@ -77,7 +77,7 @@ class ApiResult(Generic[K, V]):
                 self.pending[key] = code
                 self.moved.add(key)
             case RetryDecision.REFUSED:
-                self.refused[key] = Refused(code, message)
+                self.refused[key] = BrokerError(code, message)
 
     def add_outcome(self: ApiResult[K, None], key: K, code: int, message: str | None, rule: RetryRule) -> None:
         """Record a key's error code, for a response that has no other result."""

@@ -16,7 +16,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.client.connection.core.address import Address
 from odradek.client.connection.core.cluster import NO_LEADER, Broker, cluster_of
 from odradek.client.connection.core.keyed_call import AT_COORDINATOR, Ask, Findings, K, RetryDecision, RetryRule, in_parts
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 from odradek.protocol.field_versions import FIND_COORDINATOR_COORDINATOR_KEYS_SINCE, METADATA_CONTROLLER_ID_SINCE
 from odradek.protocol.message import Message
 from odradek.protocol.messages.find_coordinator import Coordinator, FindCoordinatorRequest, FindCoordinatorResponse
@@ -85,7 +85,7 @@ class CoordinatorLookup:
                 findings.node_by_key[found.key] = found.node_id
                 findings.brokers.append(Broker(found.node_id, Address(found.host, found.port)))
             elif AT_COORDINATOR.of(found.error_code) is RetryDecision.REFUSED:
-                findings.refused[found.key] = Refused(found.error_code, found.error_message)
+                findings.refused[found.key] = BrokerError(found.error_code, found.error_message)
             else:
                 findings.pending[found.key] = found.error_code
         return findings
@@ -134,7 +134,7 @@ class LeaderLookup:
                 findings.node_by_key[key] = partition.leader_id
                 self.leader_epochs[key] = partition.leader_epoch
             elif code != ErrorCode.NONE and rule.of(code) is RetryDecision.REFUSED:
-                findings.refused[key] = Refused(code)
+                findings.refused[key] = BrokerError(code)
             else:
                 findings.pending[key] = code or ErrorCode.LEADER_NOT_AVAILABLE
         if self._known is not None:

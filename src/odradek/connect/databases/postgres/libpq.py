@@ -47,11 +47,8 @@ def connection_options(tls: Tls) -> Iterator[dict[str, Any]]:
 
 
 def url_options(query: Mapping[str, str], startup: Mapping[str, str]) -> dict[str, str]:
-    """libpq's options for those of a URL. `unix_sock` and `tcp_keepalive` are the names that earlier releases accepted."""
+    """libpq's options for those of a URL."""
     options = {**query, **startup}
-    options.pop("tcp_keepalive", None)
-    if socket_path := options.pop("unix_sock", None):
-        options["host"], _, options["port"] = socket_path.rpartition("/.s.PGSQL.")
     if (search_path := options.pop("search_path", None)) is not None:
         escaped = re.sub(r"[\s\\]", r"\\\g<0>", search_path)
         options["options"] = f"{options.get('options', '')} -c search_path={escaped}"

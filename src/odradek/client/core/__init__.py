@@ -1,1 +1,0 @@
-"""Released import paths. The code is in the `core` subpackages of `admin`, `connection`, `consumer` and `producer`."""
