@@ -14,6 +14,7 @@ from odradek.cli.common.chosen_cluster import CONNECT_URL, REGISTRY_URL, SQL_URL
 from odradek.cli.common.context_services import ContextServices
 from odradek.cli.main import main
 from odradek.security.self_signed import issued, new_authority
+from odradek.testing import Kafka
 from odradek.web.access.access import basic_authorization
 from odradek.web.clients.context import DEFAULT_PORTS
 from tests.support.odradek_node import free_port
@@ -99,6 +100,14 @@ def test_token_reaches_the_named_services_and_no_others():
             main([*words, option, own.url + "/"])
             main([*words, option, other.url])
         assert (own.seen, other.seen) == (["Bearer a.b.c"] * 6, [None] * 3)
+
+
+def test_dlq_authenticates_to_a_connect_worker_without_a_context(monkeypatch):
+    monkeypatch.setenv("ODRADEK_CONNECT_PASSWORD", "mine")
+    with Kafka() as kafka, recording("https") as server:
+        worker = ["--connect", server.url, "--connect-user", "me", "--connect-tls-ca", "ca.pem"]
+        main(["dlq", "list", "-b", kafka.bootstrap, *worker])
+        assert server.seen == [basic_authorization("me", "mine")]
 
 
 def test_explicit_credentials_win(tmp_path, monkeypatch):

@@ -53,8 +53,7 @@ def odradek(cluster, connect, capsys, monkeypatch):
     monkeypatch.setenv("ODRADEK_CONNECT", connect.url)
 
     def run(line, code=0):
-        address = [] if line.startswith("connect") else ["-b", cluster.bootstrap]
-        result = CommandResult(main([*shlex.split(line), *address]), *capsys.readouterr())
+        result = CommandResult(main([*shlex.split(line), "-b", cluster.bootstrap]), *capsys.readouterr())
         assert result.code == code, result.err
         return result
 
@@ -295,7 +294,7 @@ def test_resolved_records_stay_resolved_when_other_offsets_expire(capsys):
 
 
 @pytest.mark.parametrize("has_headers", [True, False])
-def test_connector_records_past_the_workers_list_are_resolved_and_both_commands_agree(cluster, connect, odradek, monkeypatch, has_headers):
+def test_connector_records_past_the_workers_list_are_resolved_and_the_worker_agrees(cluster, connect, odradek, monkeypatch, has_headers):
     monkeypatch.setattr("odradek.connect.worker.letters.LETTERS_MAX", 2)
     monkeypatch.setattr("odradek.connect.core.letters.RANGES_MAX", 1)
     name = f"numbers-{has_headers}".lower()
@@ -309,15 +308,15 @@ def test_connector_records_past_the_workers_list_are_resolved_and_both_commands_
 
     LARGEST[0] = 5
     assert "record 0:3 failed again" in odradek(f"dlq retry {topic} 0:3-4 --yes", code=3).err
-    odradek(f"connect dlq discard {name} 0:0 --yes")
+    connect(f"POST /connectors/{name}/dlq/discard", {"ids": ["0:0"]})
     odradek(f"dlq discard {topic} 0:2 --yes")
 
     assert WRITTEN == [4]
-    ours, theirs = odradek(f"dlq show {topic} -o json"), odradek(f"connect dlq show {name} -o json")
-    assert [(row["id"], row["kind"]) for row in ours.rows] == [(row["id"], row["kind"]) for row in theirs.rows]
+    ours, theirs = odradek(f"dlq show {topic} -o json"), connect(f"GET /connectors/{name}/dlq")[1]
+    assert [(row["id"], row["kind"]) for row in ours.rows] == [(row["id"], row["kind"]) for row in theirs]
     assert ([row["id"] for row in ours.rows], ours.err) == (["0:1", "0:3"], "")
     assert [row["begins_at"] for row in odradek(f"dlq purge {topic} --yes -o json").rows] == [1]
-    assert [row["id"] for row in odradek(f"connect dlq show {name} -o json").rows] == ["0:1", "0:3"]
+    assert [row["id"] for row in connect(f"GET /connectors/{name}/dlq")[1]] == ["0:1", "0:3"]
 
     connect(f"DELETE /connectors/{name}")
     odradek(f"dlq discard {topic} --all --yes")

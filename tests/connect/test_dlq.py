@@ -57,23 +57,24 @@ def test_letters_are_written_once_after_the_reason_has_gone(
     worker("PUT /connectors/small/config", settings)
     wait_until(lambda: SEEN == [1, 2])
 
-    def letters(words: str, code: int = 0) -> list[str]:
-        assert main(["connect", "dlq" if "show" not in words else "letters", *words.split()]) == code
+    def dlq(words: str, code: int = 0) -> list[str]:
+        assert main(["dlq", *words.split(), "--owner", "small", "-b", broker.bootstrap]) == code
         return capsys.readouterr().out.splitlines()
 
-    kinds = {one["reason"]: (one["kind"], one["letters"]) for one in map(json.loads, letters("list small -o json"))}
-    too_large, count = kinds["ValueError: 8 is too large"]
-    shown = [json.loads(line) for line in letters(f"show small --kind {too_large} -o json")]
-    assert (len(kinds), count, [one["value"] for one in shown]) == (2, 3, [8, 9, 10])
+    wait_until(lambda: len(dlq("show unmoved -o json")) == 4)
+    kinds = [json.loads(line) for line in dlq("errors unmoved -o json")]
+    too_large = kinds[0]["kind"]
+    shown = [json.loads(line) for line in dlq(f"show unmoved --error {too_large} -o json")]
+    assert ([kind["records"] for kind in kinds], [record["value"] for record in shown]) == ([3, 1], [8, 9, 10])
 
     LARGEST[0] = 9
-    assert letters(f"retry small --kind {too_large} --yes", code=3) == ["2 records written"]
+    assert "2 records" in dlq(f"retry unmoved --error {too_large} --yes", code=3)[0]
     assert SEEN == [1, 2, 8, 9]
-    assert letters("discard small --all --dry-run")[0].startswith("would discard 2 records: ")
-    assert letters("discard small --all --yes") == ["2 records discarded"]
-    assert letters("list small -o json") == []
+    assert "2 records" in dlq("discard unmoved --all --dry-run")[0]
+    assert "2 records" in dlq("discard unmoved --all --yes")[0]
+    assert worker("GET /connectors/small/dlq") == (200, [])
     assert len(broker.topic("unmoved").records(at_least=4)) == 4
-    assert letters(f"retry small {shown[0]['id']} --yes", code=1) == []
+    assert dlq(f"retry unmoved {shown[0]['id']} --yes", code=1) == []
 
 
 def test_letters_belong_to_the_connector_that_wrote_them_when_several_share_a_topic(
@@ -98,7 +99,7 @@ def test_letters_belong_to_the_connector_that_wrote_them_when_several_share_a_to
 
     wait_until(lambda: len(broker.topic("shared").records(at_least=6)) == 6)
     assert places() == [("other", 0), ("other", 1)]
-    ids = [one["id"] for one in worker("GET /connectors/other/letters")[1]]
+    ids = [one["id"] for one in worker("GET /connectors/other/dlq")[1]]
     assert worker("POST /connectors/other/dlq/discard", {"ids": ids}) == (200, {"discarded": 2})
     assert places() == [("other", 2)]
 

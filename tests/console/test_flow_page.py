@@ -230,3 +230,12 @@ def test_dlq_page_and_sql_connector_statements_hide_secrets(pipeline, create_sin
 
     assert ["[hidden]" in dlq, "[hidden]" in rejection] == [True, True]
     assert "hunter2" not in dlq + rejection + command
+
+
+def test_dlq_page_shows_the_command_for_a_retry(pipeline):
+    session = Session(pipeline.url)
+    until(lambda: 'name="topic" value="export-dlq"' in session.client.get("connector?name=export&tab=dlq").text)
+
+    draft = session.post("connector/dlq?name=export&verb=retry", {"topic": "export-dlq", "record": "0:0"}, **{"x-draft": "1"})
+
+    assert draft.json()["command"].startswith("odradek dlq retry export-dlq 0:0 --owner export --connect http")

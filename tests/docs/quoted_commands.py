@@ -53,7 +53,7 @@ def problem_of(command):
         if not words or words[0] in ("--help", "-h", "--version") or PLACEHOLDER.fullmatch(words[0]):
             return None
         verb = entry.default_verb if entry.default_verb and words[0].startswith("-") else words.pop(0)
-        entries = {name: one for own_name, one in entry.verbs.items() for name in (own_name, *one.aliases, *one.former_names)}
+        entries = {name: one for own_name, one in entry.verbs.items() for name in (own_name, *one.aliases)}
         if verb not in entries:
             return f"no command {verb}"
         entry = entries[verb]

@@ -15,7 +15,5 @@ class Entry(NamedTuple):
     verbs: Mapping[str, Entry] | None = None
     examples: Sequence[str] = ()
     aliases: Sequence[str] = ()
-    # Names from earlier releases, which work but are not listed.
-    former_names: Sequence[str] = ()
     # The subcommand that runs if the command line has none.
     default_verb: str = ""

@@ -22,6 +22,7 @@ EQUIVALENT_COMMANDS: Final[Mapping[str, str]] = {
     "cluster partitions": "topic describe TOPIC",
     "group seek": "group reset-offsets GROUP",
     "group offset-delete": "group delete-offsets GROUP",
+    "connect dlq": "dlq list",
     "acl user": "user list",
     "security": "acl list",
     "profile": "context list",

@@ -118,9 +118,8 @@ class CommandParser(argparse.ArgumentParser):
         """Add subcommands without importing them. `run_of_noun` supplies the action for those that have subcommands themselves."""
         below = self.add_subparsers(title="commands", metavar="COMMAND", parser_class=cast("type[CommandParser]", _UnmadeParser))
         for name, entry in entries.items():
-            parsers = [below.add_parser(name, aliases=entry.aliases, help=entry.summary), *map(below.add_parser, entry.former_names)]
-            for unmade in cast("list[_UnmadeParser]", parsers):
-                unmade.entry, unmade.run_of_noun = entry, run_of_noun
+            unmade = cast("_UnmadeParser", below.add_parser(name, aliases=entry.aliases, help=entry.summary))
+            unmade.entry, unmade.run_of_noun = entry, run_of_noun
 
     def _check_value(self, action: argparse.Action, value: object) -> None:
         if action.metavar == "COMMAND" and action.choices is not None and value not in action.choices:

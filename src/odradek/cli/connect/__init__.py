@@ -90,41 +90,6 @@ COMMAND: Final = Entry(
             "odradek.cli.connect.plugins",
             examples=("odradek connect plugins", "odradek connect plugins RegexRouter"),
         ),
-        "dlq": Entry(
-            "inspect and retry a connector's dead letter queue (DLQ)",
-            former_names=("letters",),
-            verbs={
-                "list": Entry(
-                    "count the records by failure reason",
-                    "odradek.cli.connect.dlq_list",
-                    examples=("odradek connect dlq list orders-to-search", "odradek connect dlq list orders-to-search -o json"),
-                ),
-                "show": Entry(
-                    "show the records, each with its reason",
-                    "odradek.cli.connect.dlq_show",
-                    examples=(
-                        "odradek connect dlq show orders-to-search",
-                        "odradek connect dlq show orders-to-search 0:5 -o json",
-                    ),
-                ),
-                "retry": Entry(
-                    "send the selected records through the connector again",
-                    "odradek.cli.connect.dlq_retry",
-                    examples=(
-                        "odradek connect dlq retry orders-to-search --kind a41f09 --yes",
-                        "odradek connect dlq retry orders-to-search --all --dry-run",
-                    ),
-                ),
-                "discard": Entry(
-                    "mark records as no longer needed",
-                    "odradek.cli.connect.dlq_discard",
-                    examples=(
-                        "odradek connect dlq discard orders-to-search 0:5 0:6 --yes",
-                        "odradek connect dlq discard orders-to-search --all --dry-run",
-                    ),
-                ),
-            },
-        ),
         "delete": Entry(
             "delete connectors; their offsets are kept",
             "odradek.cli.connect.delete",

@@ -18,7 +18,8 @@ _ID: Final = re.compile("([0-9]{1,9}):([0-9]{1,18})(?:-([0-9]{1,18}))?")
 def add_connection_arguments(parser: argparse.ArgumentParser) -> None:
     add_cluster_arguments(parser)
     parser.add_argument("--connect", dest="url", metavar="URL", help="a Connect worker; default: as for `connect`")
-    parser.set_defaults(user=None, tls_ca=None)
+    parser.add_argument("--connect-user", dest="user", metavar="NAME", help="prompts for the password; default: the context's")
+    parser.add_argument("--connect-tls-ca", dest="tls_ca", metavar="FILE", help="the CAs of the Connect worker (PEM)")
 
 
 def add_selection_arguments(parser: argparse.ArgumentParser) -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 import asyncio
 import os
-import shlex
 import sys
 from collections.abc import Sequence
 from functools import cached_property
@@ -65,9 +64,7 @@ class Connectors:
                 return None
         state = self._client.find("connectors", connector, "dlq", "state")
         if state is None:
-            raise CommandFailed(
-                "the Connect worker is too old for this command", help_line=f"odradek connect dlq list {shlex.quote(connector)}"
-            )
+            raise CommandFailed(f"the Connect worker does not report the DLQ of {connector}", help_line="upgrade the worker")
         if state["topic_id"] != str(topic.topic_id):
             raise CommandFailed(f"the Connect worker has another topic {topic.name}", help_line="pass this cluster's with --connect URL")
         return connector_queue(connector, state)

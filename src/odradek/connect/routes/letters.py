@@ -21,19 +21,12 @@ class LetterRoutes:
         self._letters = letters
 
     def routes(self) -> list[Endpoint]:
-        handlers = (("GET", "", self.waiting), ("POST", "/retry", self.retry), ("POST", "/discard", self.discard))
-        state = Endpoint("GET", "/connectors/{connector:segment}/dlq/state", self.state, Need.READ, is_costly=True)
-        # `letters` is the former name.
-        return [state] + [
-            Endpoint(
-                method,
-                f"/connectors/{{connector:segment}}/{name}{action}",
-                handler,
-                Need.READ if method == "GET" else Need.WRITE,
-                is_costly=True,
-            )
-            for name in ("dlq", "letters")
-            for method, action, handler in handlers
+        path = "/connectors/{connector:segment}/dlq"
+        return [
+            Endpoint("GET", f"{path}/state", self.state, Need.READ, is_costly=True),
+            Endpoint("GET", path, self.waiting, Need.READ, is_costly=True),
+            Endpoint("POST", f"{path}/retry", self.retry, Need.WRITE, is_costly=True),
+            Endpoint("POST", f"{path}/discard", self.discard, Need.WRITE, is_costly=True),
         ]
 
     async def waiting(self, request: Request) -> object:

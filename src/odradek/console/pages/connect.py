@@ -23,7 +23,7 @@ from odradek.console.cluster.services import Service
 from odradek.console.cluster.visibility import limited_view
 from odradek.console.dead_letters.counter import COUNT_WAIT_S
 from odradek.console.errors import Failure
-from odradek.console.http.page import Change, Page, Routes, command_line
+from odradek.console.http.page import Change, Page, Routes, command_line, option
 from odradek.console.records.config_topics import reject_config_topics
 from odradek.console.redaction import hiding, redacted_value
 from odradek.console.view.formats import as_text
@@ -277,7 +277,8 @@ def resolve(page: Page) -> Change:
             raise Failure(f"{done['written']} written, {len(done['failed'])} failed again", reason)
         return f"Delivered {done['written']} of {len(ids)} records." + (" Retry again for the rest." if done["untried"] else "")
 
-    command = _command(page, "dlq", verb, name, record_id or "--all")
+    topic = page.form.text("topic") or "TOPIC"
+    command = page.command("dlq", verb, topic, record_id or "--all", *option("--owner", name), "--connect", _worker(page).url)
     return Change(command=command, audit=(verb.upper(), "CONNECTOR", name), run=run, confirm=name if verb == "discard" else None)
 
 
