@@ -10,8 +10,7 @@ from queue import SimpleQueue
 import pytest
 
 from odradek.base.errors import Misuse
-from odradek.client import BrokerError, NewTopic, OffsetAndMetadata, Producer, TopicPartition, blocking
-from odradek.client.consumer import ConsumerClosed, NoOffset
+from odradek.client import BrokerError, ConsumerClosed, NewTopic, NoOffset, OffsetAndMetadata, Producer, TopicPartition, blocking
 from tests.client.consumer.groups import BOTH_PROTOCOLS, Group, run
 from tests.support.polling import TIMEOUT_S
 

@@ -8,9 +8,18 @@ from contextlib import suppress
 import pytest
 
 from odradek.base.errors import Misuse
-from odradek.client import ClientError, NoBrokersAvailable, Producer, TopicPartition
+from odradek.client import (
+    Assignment,
+    ClientError,
+    CommitFailed,
+    ConsumerClosed,
+    NoBrokersAvailable,
+    PartitionAssignor,
+    Producer,
+    Subscriber,
+    TopicPartition,
+)
 from odradek.client.connection.connector import connect_plaintext
-from odradek.client.consumer import Assignment, CommitFailed, ConsumerClosed, PartitionAssignor, Subscriber
 from odradek.client.consumer.core.assignors import BuiltInAssignor
 from odradek.client.consumer.core.group_membership import GroupMembership
 from odradek.client.consumer.core.partition_assignor import check_assignments

@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any
 
 from odradek.base.identifiers import TopicPartition
-from odradek.client.consumer import Consumer, ConsumerClosed, ConsumerRecord
+from odradek.client import Consumer, ConsumerClosed, ConsumerRecord
 from odradek.client.errors import ClientError
 from tests.simulator.checkers.handed_out import HandedOut
 from tests.simulator.checkers.history import BrokenPromise

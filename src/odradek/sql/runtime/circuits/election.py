@@ -10,8 +10,7 @@ import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final, final
 
-from odradek.client import Consumer, TopicPartition
-from odradek.client.consumer import Assignment, GroupMembership, PartitionAssignor, Subscriber
+from odradek.client import Assignment, Consumer, GroupMembership, PartitionAssignor, Subscriber, TopicPartition
 from odradek.sql.runtime.server.cluster import Cluster
 from odradek.streams.assignment.task_id import HostInfo, parse_host
 
