@@ -36,7 +36,7 @@ _PRODUCER_SETTINGS: Final = {
 
 @final
 class DeadLetterTopic:
-    """The producer starts with the first dead letter."""
+    """Implements `DeadLetterWriter`. The producer starts with the first dead letter."""
 
     def __init__(
         self, name: str, settings: Settings, connector: Connector, rng: random.Random, time_ns: Callable[[], int], group_id: str | None

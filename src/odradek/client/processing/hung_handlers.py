@@ -12,13 +12,13 @@ import math
 import sys
 import threading
 import traceback
+from collections.abc import Collection
 from contextlib import suppress
 from types import FrameType
 from typing import Any, Final, final
 
 from odradek.client.processing.core.dispatcher import Call
 from odradek.client.processing.handler import describe
-from odradek.client.processing.workers import Workers
 
 log = logging.getLogger("odradek.client")
 
@@ -37,10 +37,11 @@ _WATCHDOG_CHECKS: Final = 4
 
 @final
 class HungHandlers:
-    """Logs the oldest hung call at most once a minute."""
+    """Logs the oldest hung call at most once a minute. `running` always has the current calls, with the oldest first."""
 
-    def __init__(self, workers: Workers, timeout_s: float | None, max_poll_interval_s: float) -> None:
-        self._workers = workers
+    def __init__(self, running: Collection[Call], timeout_s: float | None, max_poll_interval_s: float, *, is_threaded: bool) -> None:
+        self._running = running
+        self._is_threaded = is_threaded
         self._loop = asyncio.get_running_loop()
         self._loop_thread_id = threading.get_ident()
         untimed_age_s = min(HUNG_AGE_S, max_poll_interval_s)
@@ -52,7 +53,7 @@ class HungHandlers:
         self._is_closed = threading.Event()
 
     def start(self) -> None:
-        if not self._workers.is_threaded:
+        if not self._is_threaded:
             with suppress(RuntimeError):  # the system allows no more threads
                 threading.Thread(target=self._watch_loop, name="odradek-handler-watchdog", daemon=True).start()
 
@@ -65,7 +66,7 @@ class HungHandlers:
     def check(self) -> None:
         self._check_count += 1
         now_s = self._loop.time()
-        oldest = next(iter(self._workers.running), None)
+        oldest = next(iter(self._running), None)
         if oldest is None:
             return
         is_hung = now_s - oldest.started_s >= self._hung_age_s and now_s >= self._next_warning_s
@@ -81,7 +82,7 @@ class HungHandlers:
 
     def report_unfinished(self) -> None:
         """The run is about to end without waiting for its calls."""
-        oldest = next(iter(self._workers.running), None)
+        oldest = next(iter(self._running), None)
         if oldest is not None:
             log.warning("process is ending before its handlers, and unfinished records will be repeated: %s", self._describe(oldest))
 
@@ -89,7 +90,7 @@ class HungHandlers:
         runner = call.runner
         frames = _awaiting_frames(runner) if isinstance(runner, asyncio.Task) else _thread_frames(runner)
         age_s = self._loop.time() - call.started_s
-        count = len(self._workers.running)
+        count = len(self._running)
         return f"the call for {describe(call)} has run for {age_s:.1f} s ({count} running), and is in {_format(frames)}"
 
     def _watch_loop(self) -> None:
@@ -105,7 +106,7 @@ class HungHandlers:
 
     def _report_blocked_loop(self) -> None:
         task = asyncio.current_task(self._loop)
-        for call in list(self._workers.running):
+        for call in list(self._running):
             if task is not None and call.runner is task:
                 log.warning(
                     "a handler is blocking the event loop, so it cannot be timed out or stopped: "

@@ -14,7 +14,7 @@ import random
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
@@ -31,11 +31,8 @@ from odradek.client.processing.core.statistics import ProcessingStatistics
 from odradek.client.processing.handler import Handler
 from odradek.client.processing.hung_handlers import HungHandlers
 from odradek.client.processing.log_ends import LogEnds
-from odradek.client.processing.workers import Workers
+from odradek.client.processing.workers import DeadLetterWriter, Workers
 from odradek.client.runtime.signals import first_of
-
-if TYPE_CHECKING:
-    from odradek.client.processing.dead_letter_topic import DeadLetterTopic
 
 log = logging.getLogger("odradek.client")
 
@@ -93,7 +90,7 @@ class ConsumerParts:
 class ProcessingRun:
     """Implements `WorkerOwner`. The consumer calls `before_revoking` and `before_losing` from its rebalance task."""
 
-    def __init__(self, parts: ConsumerParts, handler: Handler, options: ProcessOptions, dead_letters: DeadLetterTopic | None) -> None:
+    def __init__(self, parts: ConsumerParts, handler: Handler, options: ProcessOptions, dead_letters: DeadLetterWriter | None) -> None:
         self.backlog = Backlog(options, parts.positions)
         self.workers = Workers(self.backlog, handler, options, dead_letters, parts.rng, self)
         self.log_ends = LogEnds(
@@ -104,7 +101,9 @@ class ProcessingRun:
             is_committed_only=parts.is_committed_only,
             until_caught_up=options.until_caught_up,
         )
-        self._hung_handlers = HungHandlers(self.workers, options.timeout_s, parts.max_poll_interval_s)
+        self._hung_handlers = HungHandlers(
+            self.workers.running, options.timeout_s, parts.max_poll_interval_s, is_threaded=handler.is_threaded
+        )
         self._parts = parts
         self._options = options
         self._dead_letters = dead_letters

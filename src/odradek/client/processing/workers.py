@@ -15,11 +15,12 @@ import random
 from collections.abc import Collection
 from contextvars import ContextVar, copy_context
 from functools import partial
-from typing import TYPE_CHECKING, Final, Protocol, final
+from typing import Final, Protocol, final
 
 from odradek.base.backoff import Backoff
 from odradek.base.dependency_errors import dependency_failure
 from odradek.base.errors import Misuse
+from odradek.client.consumer.core.consumer_record import ConsumerRecord
 from odradek.client.consumer.core.positions import PartitionState
 from odradek.client.errors import ClientError
 from odradek.client.processing.core.backlog import Backlog, PartitionBacklog
@@ -32,9 +33,6 @@ from odradek.client.processing.handler import Handler, Unreadable, describe, tim
 from odradek.client.processing.task_runner import TaskRunner
 from odradek.client.processing.thread_runner import ThreadRunner
 from odradek.client.runtime.signals import Signal
-
-if TYPE_CHECKING:
-    from odradek.client.processing.dead_letter_topic import DeadLetterTopic
 
 log = logging.getLogger("odradek.client")
 
@@ -59,6 +57,18 @@ class WorkerOwner(Protocol):
         """Halt the workers, and raise this error from `process`."""
 
 
+class DeadLetterWriter(Protocol):
+    """The dead-letter topic of a run. The consumer creates and closes it, so that a run does not depend on the producer."""
+
+    name: str
+
+    async def ensure_exists(self) -> None:
+        """Create the topic if it is missing."""
+
+    async def send(self, record: ConsumerRecord, error: Exception, stage: Stage, attempts: int) -> None:
+        """Return when the record is stored. Raises ClientError."""
+
+
 class CallRunner(Protocol):
     def start_calls(self, now_s: float) -> None:
         """Run the calls that the dispatcher allows, now and whenever one has ended."""
@@ -76,7 +86,7 @@ class Workers:
         backlog: Backlog,
         handler: Handler,
         options: ProcessOptions,
-        dead_letters: DeadLetterTopic | None,
+        dead_letters: DeadLetterWriter | None,
         rng: random.Random,
         owner: WorkerOwner,
     ) -> None:
@@ -334,7 +344,7 @@ class Workers:
         if call not in self.running:
             self.dispatcher.release(call)
 
-    async def _write_dead_letter(self, topic: DeadLetterTopic, call: Call, error: Exception, stage: Stage, problem: str) -> None:
+    async def _write_dead_letter(self, topic: DeadLetterWriter, call: Call, error: Exception, stage: Stage, problem: str) -> None:
         job = call.job
         attempts = job.failed_attempts
         send_failures = 0

@@ -33,7 +33,7 @@ class _Cohort:
     def __init__(self, key: Hashable, clients: Clients) -> None:
         self.key = key
         self.members: list[CohortMember] = []
-        self.fetch = SharedFetch(clients)
+        self.fetch = SharedFetch(clients.settings, clients.shared_consumer)
         self.commit: SharedCommit | None = None
 
 

@@ -17,9 +17,9 @@ from typing import Final, NamedTuple, final
 
 from odradek.client import Consumer, ConsumerRecord, OffsetAndMetadata, TopicPartition
 from odradek.client.history.core.position import LogPosition
-from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.idle_mode import IdleMode
 from odradek.streams.runtime.input_queues import by_partition
+from odradek.streams.settings import StreamsSettings
 
 log = logging.getLogger("odradek.streams")
 
@@ -111,8 +111,9 @@ class Subscription:
 class SharedFetch:
     """The consumer is open only while there are subscriptions."""
 
-    def __init__(self, clients: Clients) -> None:
-        self._clients = clients
+    def __init__(self, settings: StreamsSettings, new_consumer: Callable[[], Consumer]) -> None:
+        self._settings = settings
+        self._new_consumer = new_consumer
         self._partitions: dict[TopicPartition, _FetchedPartition] = {}
         self._task: asyncio.Task[None] | None = None
 
@@ -136,7 +137,7 @@ class SharedFetch:
     async def _run(self) -> None:
         while self._partitions:
             try:
-                async with self._clients.shared_consumer() as consumer:
+                async with self._new_consumer() as consumer:
                     await self._fetch(consumer)
             except Exception as error:
                 log.info("the shared fetch has failed, so each application uses its own consumer", extra={"reason": repr(error)})
@@ -152,7 +153,7 @@ class SharedFetch:
                 subscription.end()
 
     async def _fetch(self, consumer: Consumer) -> None:
-        idle = IdleMode(self._clients.settings, consumer, asyncio.get_running_loop().time)
+        idle = IdleMode(self._settings, consumer, asyncio.get_running_loop().time)
         has_more = False
         while True:
             is_reassigned = await self._update_assignment(consumer)

@@ -240,7 +240,7 @@ class Worker:
         has_state = any(part.stores for part in self._factory.parts.values() if not part.is_global)
         self._positions = PositionTopic(self._clients, admin, self._subtopologies, has_state=has_state)
         self._tasks = TaskSet(self._factory, self._clients, self._directory, reader, self._membership, watch, worker_input, self._positions)
-        self._history = HistoryGuard(self._clients, admin, self._membership, self._tasks)
+        self._history = HistoryGuard(admin, self._membership, self._tasks.running, waits_for_replicas=self._clients.waits_for_replicas)
         self._idle = IdleMode(self._settings, self._membership.consumer, self._clock)
         if self.topology.bypassed_topics and self._settings.is_exactly_once:
             self._handover = Handover(self.topology.bypassed_topics, self._tasks, admin)

@@ -16,10 +16,9 @@ from odradek.client import AdminClient, ClientError, TopicPartition
 from odradek.client.history.checking import check_positions
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.history.write_history import WriteHistory
-from odradek.streams.runtime.clients import Clients
+from odradek.streams.assignment.task_id import TaskId
 from odradek.streams.runtime.group.membership import Membership
 from odradek.streams.runtime.running_task import RunningTask
-from odradek.streams.runtime.task_set import TaskSet
 
 # No restore is faster than this, so a commit can rely on a check that is this recent.
 _FRESH_S: Final = 1.0
@@ -36,10 +35,12 @@ class WritesLost(ClientError):
 class HistoryGuard:
     """`run` is a background task of the worker, and covers the time without commits."""
 
-    def __init__(self, clients: Clients, admin: AdminClient, membership: Membership, tasks: TaskSet) -> None:
-        self._admin, self._membership, self._tasks = admin, membership, tasks
+    def __init__(
+        self, admin: AdminClient, membership: Membership, running: Mapping[TaskId, RunningTask], *, waits_for_replicas: bool
+    ) -> None:
+        self._admin, self._membership, self._running = admin, membership, running
         # With other settings, an acknowledged offset can be past the high watermark, and would look lost.
-        self._waits_for_replicas = clients.waits_for_replicas
+        self._waits_for_replicas = waits_for_replicas
         self._clock = asyncio.get_running_loop().time
         self._checked_s = self._clock()
         self._output_due_s = self._checked_s
@@ -54,7 +55,7 @@ class HistoryGuard:
     def raise_finding(self) -> None:
         """Raise WritesLost if a task that is still running has lost a commit."""
         finding, self._finding = self._finding, None
-        if finding is not None and finding[0] in self._tasks.running.values():
+        if finding is not None and finding[0] in self._running.values():
             raise WritesLost(finding[1])
 
     @property
@@ -77,7 +78,7 @@ class HistoryGuard:
     async def _compare_commits(self) -> None:
         if self._clock() < self._checked_s + _FRESH_S:
             return
-        own = {one: (task, committed.offset) for task in self._tasks.running.values() for one, committed in task.committed.items()}
+        own = {one: (task, committed.offset) for task in self._running.values() for one, committed in task.committed.items()}
         current = await self._membership.committed_offsets(sorted(own)) if own else {}
         self._checked_s = self._clock()
         for partition, (task, offset) in own.items():
@@ -86,7 +87,7 @@ class HistoryGuard:
 
     def check_written(self, written: Mapping[TopicPartition, int]) -> None:
         """Raise WritesLost if a changelog has assigned an offset again. Unlike `WriteHistory`, this covers transactions and restarts."""
-        for task in self._tasks.running.values():
+        for task in self._running.values():
             for changelog, position in task.state.positions.items():
                 if changelog in written and written[changelog] <= position:
                     raise WritesLost(f"{changelog} had reached offset {position}, and now ends at {written[changelog]}")
