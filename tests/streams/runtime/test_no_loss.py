@@ -57,8 +57,8 @@ async def test_closing_during_a_revocation_commits_no_unfinished_record(kafka):
     await kafka.write(["a", "b"], partitions=[0, 1])
     await until(lambda: len(started) == 2)
     (worker,) = await first.call(lambda worker: worker)
-    is_committing, commit = asyncio.Event(), worker._commit
-    worker._commit = lambda **options: is_committing.set() or commit(**options)
+    is_committing, commit = asyncio.Event(), worker._committer.commit
+    worker._committer.commit = lambda **options: is_committing.set() or commit(**options)
     second = await app.start().start()
     await is_committing.wait()
     await first.close(timeout_s=0)

@@ -8,6 +8,7 @@ import pytest
 
 from odradek.sql import connect
 from odradek.streams.runtime.shared_commit import SharedCommitFailed
+from odradek.streams.runtime.task_output import TaskOutput
 from odradek.streams.runtime.worker import Worker
 from tests.sql.serving.sessions.test_materialized_views import server, sql, topic  # noqa: F401
 from tests.support.polling import until, wait_until
@@ -29,17 +30,17 @@ def has_new_rows(tasks):
 def abort(sql, monkeypatch):
     """After `is_armed`, the next commit with rows waits for `is_due`, and then fails."""
     is_armed, is_waiting, is_due = threading.Event(), threading.Event(), threading.Event()
-    send = Worker._send_all_output
+    send = TaskOutput.send_all
 
-    async def failing_send(worker, tasks):
+    async def failing_send(output, tasks):
         if is_armed.is_set() and has_new_rows(tasks):
             is_armed.clear()
             is_waiting.set()
             await until(is_due.is_set)
             raise SharedCommitFailed("aborted by the test")
-        await send(worker, tasks)
+        await send(output, tasks)
 
-    monkeypatch.setattr(Worker, "_send_all_output", failing_send)
+    monkeypatch.setattr(TaskOutput, "send_all", failing_send)
     yield is_armed, is_waiting, is_due
     is_due.set()
 

@@ -1,0 +1,1 @@
+"""When a worker commits, and how it does so with each processing guarantee."""
