@@ -150,10 +150,10 @@ class _Readiness:
 class _Task(asyncio.Task[T]):
     """One that has a place of its own in a set, whatever its address: a `TaskGroup` cancels its tasks in the order of such a set."""
 
-    def __init__(self, work: Work[T], loop: VirtualLoop, number: int, context: Context | None) -> None:
+    def __init__(self, work: Work[T], loop: VirtualLoop, number: int, name: str | None, context: Context | None) -> None:
         self._number = number
         self._life = LIFE.get() if context is None else context.get(LIFE)
-        super().__init__(work, loop=loop, context=context)
+        super().__init__(work, loop=loop, name=name, context=context)
 
     def __hash__(self) -> int:
         return self._number
@@ -186,9 +186,11 @@ class VirtualLoop(asyncio.BaseEventLoop):
         self._frozen_count = 0
         self.set_task_factory(self._new_task)
 
-    def _new_task(self, _: asyncio.AbstractEventLoop, work: Work[T], /, *, context: Context | None = None) -> _Task[T]:
+    def _new_task(
+        self, _: asyncio.AbstractEventLoop, work: Work[T], /, *, name: str | None = None, context: Context | None = None
+    ) -> _Task[T]:
         self._tasks_count += 1
-        return _Task(work, self, self._tasks_count, context)
+        return _Task(work, self, self._tasks_count, name, context)
 
     @property
     def watchables(self) -> dict[int, Watchable]:
