@@ -5,6 +5,7 @@ import mmap
 import os
 import resource
 import select
+import selectors
 import socket
 import struct
 import sys
@@ -50,7 +51,7 @@ def imitate_macos():
     for module, names in LINUX_ONLY:
         for name in names:
             vars(module).pop(name, None)
-    reload(sys.modules["selectors"])
+    reload(selectors)
     # The name of this cached file depends on the platform.
     sysconfig.get_config_vars()
     sys.platform = "darwin"
