@@ -29,8 +29,8 @@ PLATFORM: Final = {
     "platform_system": "Linux",
     "os_name": "posix",
     "platform_machine": "x86_64",
-    "python_version": "3.11",
-    "python_full_version": "3.11.0",
+    "python_version": "3.14",
+    "python_full_version": "3.14.0",
 }
 # Its build needs system headers, so the development environment lacks it and its dependency.
 UNINSTALLED: Final = {"gssapi": ("ISC", ["decorator"]), "decorator": ("BSD-2-Clause", [])}
@@ -57,7 +57,7 @@ An install without extras has only permissively licensed libraries.
 These need an extra, and have a weak copyleft license: {copyleft}.
 Odradek imports them unmodified, and you can replace them with other builds.
 
-`python -m tools.generate_licenses` writes this table from each library's own metadata, for Python 3.11 on Linux.
+`python -m tools.generate_licenses` writes this table from each library's own metadata, for Python 3.14 on Linux.
 A wheel can contain further components, such as OpenSSL, which its license files name.
 
 | Library | License | Installed by |
@@ -138,10 +138,10 @@ def main() -> None:
     try:
         extras_by_name = installers()
     except metadata.PackageNotFoundError as error:
-        if options.check and (sys.platform, sys.version_info[:2]) != ("linux", (3, 11)):
+        if options.check and (sys.platform, sys.version_info[:2]) != ("linux", (3, 14)):
             print(f"The licenses are not checked, because this platform does not install {error.name}.")
             return
-        sys.exit(f"{error.name} is not installed; use the development environment, with Python 3.11 on Linux")
+        sys.exit(f"{error.name} is not installed; use the development environment, with Python 3.14 on Linux")
     licenses = {name: license_of(name) for name in extras_by_name}
     problems = [
         problem

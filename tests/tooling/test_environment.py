@@ -30,8 +30,8 @@ def test_supported_pythons():
     def accepted(**features):
         return [minor for minor in range(8, 18) if problem((3, minor), **features) is None]
 
-    assert accepted(is_free_threaded=False, can_compile=True) == [11, 12, 13, 14, 15]
-    assert accepted(is_free_threaded=False, can_compile=False) == [11, 12, 13, 14]
+    assert accepted(is_free_threaded=False, can_compile=True) == [14, 15]
+    assert accepted(is_free_threaded=False, can_compile=False) == [14]
     assert accepted(is_free_threaded=True, can_compile=True) == []
 
 
@@ -46,7 +46,7 @@ def test_nothing_is_created_without_a_supported_python():
     done = run("create", "./too-new")
 
     assert (done.returncode, Path("venv").exists()) == (1, False)
-    assert "help: install Python 3.11 to 3.15" in done.stderr
+    assert "help: install Python 3.14 or 3.15" in done.stderr
 
 
 def test_failed_install_removes_the_environment_only_if_it_never_worked():

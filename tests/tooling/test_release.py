@@ -47,7 +47,7 @@ def test_source_archive_does_not_ask_git_for_its_commit(recorded, expected, tmp_
     assert commit_of(package) == expected
 
 
-@pytest.mark.parametrize("python", ["3.11", "3.15"])
+@pytest.mark.parametrize("python", ["3.14", "3.15"])
 def test_lock_file_pins_every_requirement_within_its_range(python):
     project = tomllib.loads(text_of("pyproject.toml"))["project"]
     declared = [Requirement(line) for lines in (project["dependencies"], *project["optional-dependencies"].values()) for line in lines]

@@ -12,7 +12,7 @@ import yaml
 
 PROJECT = Path(__file__).resolve().parents[2]
 JOB = yaml.safe_load((PROJECT / ".github/workflows/ci.yml").read_text())["jobs"]["wheels"]
-PYTHONS = ("cp311", "cp312", "cp313", "cp314", "cp315")
+PYTHONS = ("cp314", "cp315")
 # The platform, the architecture and the wheel tag of each of GitHub's runners.
 RUNNERS = {
     "ubuntu-24.04": ("linux", "x86_64", "manylinux_x86_64"),
