@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
-from odradek.storage.files.filesystem import FileSystem, RealFileSystem, SystemCalls
+from odradek.storage.files.filesystem import FileSystem, RealFile, RealFileSystem, SystemCalls
 from odradek.storage.files.memory_filesystem import MemoryFileSystem
 from tests.simulator.machine.disk import SimulatedDisk
 
@@ -205,3 +206,19 @@ def test_descriptor_is_closed_when_the_file_is_forgotten(tmp_path: Path) -> None
 
     with pytest.raises(OSError, match="Bad file descriptor"):
         os.fstat(descriptor)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux can read without waiting")
+@pytest.mark.parametrize("hides_flag", [False, True])
+def test_read_that_would_wait_returns_none_with_any_build_of_python(tmp_path, monkeypatch, hides_flag):
+    if hides_flag:
+        monkeypatch.delattr(os, "RWF_NOWAIT", raising=False)
+    file = RealFileSystem().open(f"{tmp_path}/a", create=True)
+    file.append(b"cached")
+    assert [file.pread_cached(size, 2) for size in (0, 3, 9)] == [b"", b"che", b"ched"]
+
+    # A test cannot reliably evict a page, but a read of an event counter waits until it is written. Position -1 is the current one.
+    counter = RealFile(os.eventfd(0), SystemCalls())
+    assert counter.pread_cached(8, -1) is None
+    os.eventfd_write(counter.fileno(), 7)
+    assert counter.pread_cached(8, -1) == (7).to_bytes(8, sys.byteorder)

@@ -16,6 +16,7 @@ import errno
 import fcntl
 import os
 import shutil
+import sys
 from collections.abc import Callable, Sequence
 from stat import S_ISDIR
 from typing import Final, Protocol, TypeVar, final
@@ -23,12 +24,12 @@ from typing import Final, Protocol, TypeVar, final
 from odradek.storage.files import bulk_sync
 from odradek.storage.files.descriptors import DescriptorReserve
 from odradek.storage.files.exclusive_lock import lock_exclusively
+from odradek.storage.files.nowait_read import read_without_waiting
 
 Outcome = TypeVar("Outcome")
 
 # How many buffers one writev takes (IOV_MAX of Linux and the BSDs).
 GATHER_PARTS_MAX: Final = 1024
-READ_WITHOUT_WAITING: Final[int] = getattr(os, "RWF_NOWAIT", 0)
 TEMPORARY_SUFFIX = ".tmp"
 # Smaller files are read with one call. This covers nearly all of a log's files other than segments and indexes.
 SMALL_FILE_BYTES_MAX = 4096
@@ -195,7 +196,7 @@ class SystemCalls:
     def __init__(
         self,
         *,
-        can_read_without_waiting: bool = hasattr(os, "preadv") and hasattr(os, "RWF_NOWAIT"),
+        can_read_without_waiting: bool = sys.platform == "linux",
         can_write_gathered: bool = hasattr(os, "writev"),
         sync: Callable[[int], None] = _sync,
         close: Callable[[int], None] = os.close,
@@ -241,7 +242,7 @@ class RealFile:
             return self.pread(size, position)
         buffer = bytearray(size)
         try:
-            count = os.preadv(self._descriptor, (buffer,), position, READ_WITHOUT_WAITING)
+            count = read_without_waiting(self._descriptor, buffer, position)
         except BlockingIOError:
             return None
         except OSError as error:
