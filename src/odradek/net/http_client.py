@@ -13,6 +13,8 @@ from collections.abc import Mapping
 from http.client import BadStatusLine, HTTPConnection, HTTPException, HTTPMessage, HTTPSConnection
 from typing import Final, NamedTuple, final
 
+from odradek.net.default_tls import default_context
+
 # Even a large schema is about a megabyte.
 RESPONSE_BYTES_MAX: Final = 64 << 20
 # Additional connections are closed after one request.
@@ -101,7 +103,7 @@ class HttpClient:
         host, port = self._proxy or (self._host, self._port)
         connection: HTTPConnection
         if self._is_tls:
-            connection = HTTPSConnection(host, port, timeout=self._connect_timeout_s, context=self._tls)
+            connection = HTTPSConnection(host, port, timeout=self._connect_timeout_s, context=self._tls or default_context())
             if self._proxy is not None:
                 connection.set_tunnel(self._host, self._port)
         else:

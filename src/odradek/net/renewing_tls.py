@@ -19,6 +19,7 @@ from typing import Any, Self, final
 
 from odradek.base.errors import OdradekError, StartRefused
 from odradek.net.cipher_suites import forward_secret_suites
+from odradek.net.default_tls import default_context
 from odradek.net.expiry_warnings import ExpiryWarnings
 from odradek.security.certificate_expiry import CertificateExpiry, expiries_in
 
@@ -153,16 +154,9 @@ def server_context(certificate: str, key: str | None, password: str | None) -> R
     return RenewingContext(build, [certificate, key])
 
 
-def trusting_context(ca_file: FilePath | None, *, trusts_intermediates: bool = False) -> RenewingContext:
-    """Like `ssl.create_default_context(cafile=ca_file)`, with the same errors. `trusts_intermediates` accepts a file without the root."""
-
-    def build() -> ssl.SSLContext:
-        context = ssl.create_default_context(cafile=ca_file)
-        if trusts_intermediates:
-            context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-        return context
-
-    return RenewingContext(build, [ca_file])
+def trusting_context(ca_file: FilePath | None) -> RenewingContext:
+    """A `default_context` that follows renewals of `ca_file`. Raises OSError."""
+    return RenewingContext(lambda: default_context(ca_file), [ca_file])
 
 
 def file_versions(files: Sequence[str]) -> object:

@@ -65,7 +65,7 @@ def peer_tls(options: argparse.Namespace) -> ssl.SSLContext | None:
     from odradek.net.renewing_tls import trusting_context
 
     try:
-        return None if options.tls_ca is None else trusting_context(options.tls_ca, trusts_intermediates=True)
+        return None if options.tls_ca is None else trusting_context(options.tls_ca)
     except OSError as error:
         raise StartRefused(
             f"--tls-ca {options.tls_ca} cannot be used: {error.strerror or error}; it must be a readable file in PEM format"

@@ -6,7 +6,6 @@ import argparse
 import asyncio
 import gc
 import os
-import ssl
 import sys
 import threading
 from collections.abc import Callable
@@ -29,6 +28,7 @@ from odradek.connect.plugin.catalog import Catalog
 from odradek.connect.plugin.settings import settings_from
 from odradek.connect.serving import ServingWorker, WorkerPlan, serving_worker
 from odradek.connect.worker.recent_logs import THREAD_PREFIX
+from odradek.net.default_tls import default_context
 from odradek.services.cluster_role import ClusterRole
 from odradek.supervisor.ready_output import print_line
 from odradek.web.passive import Wait, on_port, serve_by_role, serving_passive
@@ -64,7 +64,7 @@ def run_worker(options: argparse.Namespace, on_serving: Callable[[str], None] | 
         has_peer = follow_running_server(options, "connect", resolved, settings.config_storage_topic)
         check_dependencies(options, dependencies_of(settings, resolved), has_peer=has_peer)
         if has_peer and peer_tls is None and (certificates := context_certificates(options)):
-            peer_tls = ssl.create_default_context()
+            peer_tls = default_context()
             peer_tls.load_verify_locations(cadata=certificates)
     plan = WorkerPlan(config=config, host=host, is_alone=is_alone, access=access_settings(options), peer_tls=peer_tls)
     try:

@@ -6,7 +6,6 @@ import argparse
 import base64
 import json
 import os
-import ssl
 import time
 from http.client import HTTPException
 from pathlib import Path
@@ -17,6 +16,7 @@ from odradek.cli.common.durations import duration_ms
 from odradek.cli.common.offset_argument import offset_argument
 from odradek.cli.output.report import Report, add_output_argument, listing
 from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.net.default_tls import default_context
 from odradek.net.http_client import HttpClient
 
 URL_DEFAULT: Final = "http://127.0.0.1:8090"
@@ -100,7 +100,7 @@ class _Server:
             self._headers["Authorization"] = f"Basic {base64.b64encode(credentials.encode()).decode()}"
         elif token := os.environ.get(TOKEN_VARIABLE):
             self._headers["Authorization"] = f"Bearer {token.strip()}"
-        tls = None if options.ca is None else ssl.create_default_context(cafile=options.ca)
+        tls = None if options.ca is None else default_context(options.ca)
         self._client = HttpClient(url.hostname, url.port, is_tls=url.scheme == "https", timeout_s=self._timeout_s, tls=tls)
 
     def get(self, target: str) -> Any:

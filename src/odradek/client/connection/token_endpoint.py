@@ -13,6 +13,7 @@ from typing import Final
 
 from odradek.client.errors import AuthenticationFailed
 from odradek.config.properties_file import decoded_text
+from odradek.net.default_tls import default_context
 
 TOKEN_TIMEOUT_S: Final = 30.0
 
@@ -29,7 +30,8 @@ def fetch_token(url: str, client_id: str, client_secret: str, scope: str | None)
         request = urllib.request.Request(url, urllib.parse.urlencode(fields).encode(), {"Accept": "application/json"})
         # urllib would send an ordinary header to the target of a redirect too, which may be another host or plain HTTP.
         request.add_unredirected_header("Authorization", f"Basic {shown}")
-        with urllib.request.urlopen(request, timeout=TOKEN_TIMEOUT_S) as response:
+        tls = default_context() if request.type == "https" else None
+        with urllib.request.urlopen(request, timeout=TOKEN_TIMEOUT_S, context=tls) as response:
             text = decoded_text(response.read())[0].strip()
         is_bare = request.type == "file" and not text.startswith("{") and len(text.split()) == 1
         return text if is_bare else str(json.loads(text)["access_token"])

@@ -29,6 +29,7 @@ from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.settings import Password, setting
 from odradek.connect.plugin.tls import TlsSettings
 from odradek.connect.transforms.change_rows import ChangeRows, DecodingSettings, parsed_key
+from odradek.net.default_tls import default_context
 from odradek.net.renewing_tls import RenewingContext
 
 if TYPE_CHECKING:
@@ -293,7 +294,7 @@ def token_tls(ca_file: str | None) -> ssl.SSLContext | None:
         return None
 
     def build() -> ssl.SSLContext:
-        tls = ssl.create_default_context()
+        tls = default_context()
         tls.load_verify_locations(ca_file)
         return tls
 

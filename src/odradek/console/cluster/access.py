@@ -131,7 +131,7 @@ class Access:
     @cached_property
     def _services_tls(self) -> ssl.SSLContext:
         file, certificates = self.cluster.services_ca, self.cluster.services_certificates
-        return certificates_context(certificates) if certificates and not file else trusting_context(file, trusts_intermediates=True)
+        return certificates_context(certificates) if certificates and not file else trusting_context(file)
 
     @cached_property
     def registry(self) -> RegistryClient | None:

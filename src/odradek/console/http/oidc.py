@@ -81,7 +81,7 @@ class Provider:
         self._attempts: dict[str, _Attempt] = {}
         self._rate = RequestRate(ATTEMPTS_PER_SECOND, burst_s=10)
         self._http: dict[str, Any] = {
-            "verify": trusting_context(settings.ca, trusts_intermediates=True),
+            "verify": trusting_context(settings.ca),
             "trust_env": not is_loopback(urlsplit(settings.issuer).hostname or ""),
             "timeout": REQUEST_S_MAX,
         }

@@ -17,6 +17,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
+from odradek.net.default_tls import default_context
 from odradek.net.server_choice import choose_server, split_urls
 from odradek.sql.answers import answer_of
 from odradek.sql.client.missing_routes import lacks_route
@@ -126,7 +127,7 @@ class Remote:
         address = urlsplit(self.url)
         host, port, timeout_s = address.hostname or "", port_of(address), _CONNECT_TIMEOUT_S
         connection = (
-            HTTPSConnection(host, port, timeout=timeout_s, context=self._tls)
+            HTTPSConnection(host, port, timeout=timeout_s, context=self._tls or default_context())
             if address.scheme == "https"
             else HTTPConnection(host, port, timeout_s)
         )

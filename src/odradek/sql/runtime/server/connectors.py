@@ -15,6 +15,7 @@ from urllib.parse import quote, urlsplit
 
 from odradek.config.properties import parse_properties
 from odradek.config.redaction import HIDDEN
+from odradek.net.default_tls import default_context
 from odradek.net.loopback import is_private
 from odradek.net.server_choice import choose_server, split_urls
 from odradek.sql.answers import Entity
@@ -164,7 +165,7 @@ def connect_tls(settings: SqlSettings) -> ssl.SSLContext | None:
     """The context that verifies the Connect worker, or None for the system's CAs. Raises OSError."""
     if not settings[CONNECT_CA] and not settings[CONNECT_CERTIFICATES]:
         return None
-    return ssl.create_default_context(cafile=settings[CONNECT_CA] or None, cadata=settings[CONNECT_CERTIFICATES] or None)
+    return default_context(settings[CONNECT_CA] or None, settings[CONNECT_CERTIFICATES] or None)
 
 
 def connector_config(statement: CreateConnector) -> dict[str, str]:

@@ -14,6 +14,7 @@ from typing import Final
 
 from odradek.base.errors import StartRefused
 from odradek.config.value_text import given_text
+from odradek.net.default_tls import default_context
 from odradek.net.loopback import is_loopback
 from odradek.net.renewing_tls import RenewingContext
 from odradek.services.state_replicas import REPLICAS_CHECK_S, StateReplicas
@@ -204,10 +205,9 @@ def _peers(options: ServerOptions, port: int) -> Peers:
     advertised = options.advertised or HostInfo(socket.getfqdn() if host in _WILDCARDS else host, port)
 
     def new_context(more_certificates: str = "") -> ssl.SSLContext:
-        context = ssl.create_default_context(cafile=options.tls_ca)
+        context = default_context(options.tls_ca)
         if more_certificates:
             context.load_verify_locations(cadata=more_certificates)
-        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         return context
 
     try:
