@@ -13,6 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from decimal import Decimal, InvalidOperation
 from typing import Any, Final, final
 
+from odradek.base.time_of_day import parse_time_of_day
 from odradek.serde.avro_fit import TYPE_HINT, NamedBranch
 
 # The converted value, and whether it matches the schema.
@@ -20,8 +21,8 @@ Converted = tuple[Any, bool]
 
 _MOMENTS: Final[Mapping[str, Callable[[str], object]]] = {
     "date": datetime.date.fromisoformat,
-    "time-millis": datetime.time.fromisoformat,
-    "time-micros": datetime.time.fromisoformat,
+    "time-millis": parse_time_of_day,
+    "time-micros": parse_time_of_day,
     **dict.fromkeys(("timestamp-millis", "timestamp-micros"), lambda text: _with_zone(text)),
     "timestamp-nanos": lambda text: _nanos(_with_zone(text), text),
     "local-timestamp-nanos": lambda text: _nanos(_with_zone(text).replace(tzinfo=datetime.UTC), text),

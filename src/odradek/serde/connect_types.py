@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import logging
 from dataclasses import replace
-from datetime import datetime, time
+from datetime import datetime
 from functools import lru_cache, partial
 from typing import Any, Final, final
 
+from odradek.base.time_of_day import parse_time_of_day
 from odradek.changes.column_types import connect_name, exact_decimal, logical_type
 from odradek.changes.placeholders import DEFAULT_PLACEHOLDER
 from odradek.serde.resolution import branches, closest_branch, marked_unit_change, time_conversion
@@ -25,7 +26,7 @@ _BITS: Final = "io.debezium.data.Bits"
 # By the writer's mark and the reader's kind.
 _PARSERS: Final[dict[tuple[str, str], Convert]] = {
     ("io.debezium.time.ZonedTimestamp", "timestamp"): datetime.fromisoformat,
-    ("io.debezium.time.ZonedTime", "time"): time.fromisoformat,
+    ("io.debezium.time.ZonedTime", "time"): parse_time_of_day,
     (_BITS, "int"): partial(int.from_bytes, byteorder="little"),
 }
 

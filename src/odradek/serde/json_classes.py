@@ -16,6 +16,7 @@ from operator import itemgetter
 from typing import Any, Final, NamedTuple, final
 from uuid import UUID
 
+from odradek.base.time_of_day import parse_time_of_day
 from odradek.serde.class_types import (
     NULL,
     Digits,
@@ -94,7 +95,7 @@ _SCALARS: Final[Mapping[type, _Form]] = {
     bytes: _Form({"type": "string", "contentEncoding": "base64"}, lambda value: base64.b64encode(value).decode(), base64.b64decode),
     datetime.datetime: _Form({"type": "string", "format": "date-time"}, datetime.datetime.isoformat, datetime.datetime.fromisoformat),
     datetime.date: _Form({"type": "string", "format": "date"}, datetime.date.isoformat, datetime.date.fromisoformat),
-    datetime.time: _Form({"type": "string", "format": "time"}, datetime.time.isoformat, datetime.time.fromisoformat),
+    datetime.time: _Form({"type": "string", "format": "time"}, datetime.time.isoformat, parse_time_of_day),
     # Written as a string, because most readers parse numbers as binary floating point.
     Decimal: _Form({"type": "string", "pattern": r"^-?\d+(\.\d+)?$"}, _decimal_text, Decimal),
     UUID: _Form({"type": "string", "format": "uuid"}, _uuid_text, UUID),

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
-from datetime import UTC, date, datetime, time, timedelta
+from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from typing import Any, Final
 
+from odradek.base.time_of_day import parse_time_of_day
 from odradek.values import model
 from odradek.values.model import Type
 
@@ -108,7 +109,7 @@ def _parse_date(text: str) -> int:
 def _parse_time(text: str) -> int:
     if not _TIME.fullmatch(text):
         raise ValueError("the text is not a time without an offset")
-    return (datetime.combine(_EPOCH, time.fromisoformat(text)) - _EPOCH) // _MICROSECOND
+    return (datetime.combine(_EPOCH, parse_time_of_day(text)) - _EPOCH) // _MICROSECOND
 
 
 def _parse_local_timestamp(text: str) -> int:

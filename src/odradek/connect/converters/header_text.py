@@ -12,6 +12,7 @@ from decimal import Decimal
 from typing import Any, Final, final
 
 from odradek.base.java.numbers import format_double, format_float
+from odradek.base.time_of_day import parse_time_of_day
 from odradek.connect.converters.json_text import json_text, parsed_json
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import DATE, INFINITE_TIMESTAMPS, NEWER_INFINITE_DATES, TIME, TIMESTAMP, decimal_schema
@@ -46,7 +47,7 @@ def value_in_text(text: str) -> tuple[Any, Schema | None]:
         if _DAY.fullmatch(text):
             return date.fromisoformat(text), DATE
         if _TIME.fullmatch(text):
-            return time.fromisoformat(text).replace(tzinfo=None), TIME
+            return parse_time_of_day(text).replace(tzinfo=None), TIME
         if text[:1] in ("[", "{"):
             return parsed_json(text.encode()), None
         if len(text) > 1 and text[0] == text[-1] == '"':

@@ -11,6 +11,7 @@ from datetime import date, datetime, time
 from decimal import Decimal
 from typing import Any, Final, final, get_args
 
+from odradek.base.time_of_day import parse_time_of_day
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import DATE_NAME, DECIMAL_NAME, TIME_NAME, TIMESTAMP_NAME, as_logical, scale_of, unscaled_bytes
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
@@ -179,7 +180,9 @@ def _typed(node: Any, original: Any, schema: Schema) -> Any:
     if (kind := _TEMPORAL.get(schema.name)) and (is_number or isinstance(node, str)):
         if type(original) is kind:
             return original
-        return as_logical(schema, int(node)) if is_number else kind.fromisoformat(node.removesuffix("Z") if kind is time else node)
+        if is_number:
+            return as_logical(schema, int(node))
+        return parse_time_of_day(node.removesuffix("Z")) if kind is time else kind.fromisoformat(node)
     if is_number and (bits := INTEGER_BITS.get(schema.type)) and -(1 << bits - 1) <= int(original) < 1 << bits - 1:
         return int(original)
     if is_number and schema.type in ("float32", "float64"):

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Callable
-from datetime import UTC, date, datetime, time, timedelta
+from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from functools import partial
 from typing import Any, Final, NamedTuple, final
 
 from odradek.base.java_hashes import in_hash_map_order
+from odradek.base.time_of_day import parse_time_of_day
 from odradek.changes.placeholders import unavailable_uuid
 from odradek.changes.row_text import interval_parts, timestamptz_text
 from odradek.connect.cdc.postgres.settings import ChangesSettings
@@ -174,7 +175,7 @@ _GEOMETRIES: Final = {
 _PRINTED: Final = frozenset({"money", "timetz", "varbit", *_GEOMETRIES})
 _CONNECT_TEMPORAL: Final = {
     "date": ColumnReader(logical.DATE, lambda text: INFINITE_DATES.get(text) or date(1970, 1, 1) + timedelta(days=_days(text))),
-    "time": ColumnReader(logical.TIME, time.fromisoformat),
+    "time": ColumnReader(logical.TIME, parse_time_of_day),
     "timestamp": ColumnReader(
         logical.TIMESTAMP, lambda text: INFINITE_TIMESTAMPS.get(text) or _EPOCH + timedelta(microseconds=parse_timestamp(text))
     ),

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import UTC, date, datetime, time, timedelta
+from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
 
+from odradek.base.time_of_day import parse_time_of_day
 from odradek.connect.connectors.jdbc.column_schemas import numeric_schema, scaled, schema_of_column, schema_of_value, struct_value
 from odradek.connect.connectors.jdbc.table_selection import TableName
 from odradek.connect.connectors.jdbc.values import ColumnValues
@@ -235,6 +236,6 @@ _POSTGRESQL_READERS: Final[Mapping[str, tuple[Schema, Read]]] = {
     "float8": (FLOAT64, float),
     "bytea": (BYTES, text_format.parse_bytes),
     "date": (DATE, _date),
-    "time": (TIME, time.fromisoformat),
+    "time": (TIME, parse_time_of_day),
     "timestamptz": (TIMESTAMP, lambda text: INFINITE_TIMESTAMPS.get(text) or _utc(text)),
 }

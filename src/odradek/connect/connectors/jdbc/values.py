@@ -14,6 +14,7 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from odradek.base.errors import SettingError
 from odradek.base.long_numbers import LongNumber
+from odradek.base.time_of_day import parse_time_of_day
 from odradek.changes.column_types import exact_decimal
 from odradek.changes.event_values import decode_bits
 from odradek.changes.row_objects import to_date, to_datetime
@@ -130,7 +131,7 @@ class ColumnValues:
                 return to_date(value)
             return date.fromisoformat(value[:10]) if isinstance(value, str) else _timestamp(value, UTC).date()
         if wanted is time and not isinstance(value, time | datetime):
-            return time.fromisoformat(value)
+            return parse_time_of_day(value)
         if wanted in (Decimal, float) and isinstance(value, dict):
             return schemaless_decimal(value)
         if wanted is Decimal and not isinstance(value, Decimal):
