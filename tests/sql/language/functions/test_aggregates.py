@@ -144,3 +144,8 @@ def test_a_session_keeps_its_order_after_a_failover_to_an_older_server():
     for value in (2, 3):
         state = aggregation.add(aggregation.merge(aggregation.initial(), state), (value,))
     assert aggregation.result(state) == ([2, 3],)
+
+
+def test_sum_list_adds_doubles_from_left_to_right():
+    aggregation = aggregation_of("SUM_LIST(ARRAY[x, 1e0, -x])", scope_of(x="DOUBLE"))
+    assert aggregation.result(state_of(aggregation, [1e20])) == (0.0,)

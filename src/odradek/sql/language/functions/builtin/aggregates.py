@@ -7,6 +7,7 @@ import operator
 from collections.abc import Callable
 from dataclasses import replace
 from decimal import Decimal
+from functools import reduce
 from typing import Any, Final
 
 from odradek.sql.language.functions import exact_sums
@@ -81,7 +82,8 @@ def _sum_list(site: CallSite) -> Accumulator:
     total = _total(site.types[0].item, site.subtracts)
 
     def of_array(change: Any) -> Callable[[Any, list[Any]], Any]:
-        return lambda state, values: change(state, sum(filter(None, values)))
+        # Add from left to right, as ksqlDB does. `sum` compensates rounding errors, so it would not undo what a stored total contains.
+        return lambda state, values: change(state, reduce(operator.add, filter(None, values), 0))
 
     return replace(total, add=of_array(total.add), undo=of_array(total.undo), add_template=None)
 
