@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+from annotationlib import Format
 from collections.abc import Callable
 from functools import wraps
 from typing import Any
@@ -66,7 +67,7 @@ def with_all_arguments(function: Callable[..., Any]) -> Callable[[Any, Any, Any]
 
 def _required_parameters(function: Callable[..., Any], least: int) -> int:
     try:
-        parameters = inspect.signature(function).parameters.values()
+        parameters = inspect.signature(function, annotation_format=Format.FORWARDREF).parameters.values()
     except TypeError, ValueError:
         return least
     positional = [parameter for parameter in parameters if parameter.kind in _POSITIONAL]

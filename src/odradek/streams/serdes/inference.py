@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import types
 import typing
+from annotationlib import Format, get_annotations
 from collections.abc import Callable, Iterable
 from enum import Enum
 from functools import lru_cache
@@ -96,10 +97,10 @@ def result_type(function: Callable[..., Any]) -> Any:
     """The annotated return type of a function, or None. A class returns its instances."""
     if isinstance(function, type):
         return function
-    annotation = getattr(function, "__annotations__", {}).get("return")
-    # Only the return annotation is resolved, because the parameters may name types that exist only for the type checker.
-    holder = types.SimpleNamespace(__annotations__={"return": annotation})
     try:
+        # Only the return annotation is resolved, because the parameters may name types that exist only for the type checker.
+        annotation = get_annotations(function, format=Format.FORWARDREF).get("return")
+        holder = types.SimpleNamespace(__annotations__={"return": annotation})
         return without_none(typing.get_type_hints(holder, getattr(function, "__globals__", {}))["return"])
     except NameError, TypeError:
         return None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import typing
+from annotationlib import Format, get_annotations
 from collections.abc import Iterator
 from itertools import islice
 from typing import Any, Final, NamedTuple
@@ -88,4 +89,4 @@ def _annotations(kind: type) -> dict[str, Any]:
     try:
         return typing.get_type_hints(kind)
     except NameError:
-        return dict(getattr(kind, "__annotations__", {}))
+        return get_annotations(kind, format=Format.FORWARDREF)

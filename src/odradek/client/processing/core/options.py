@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 import math
+from annotationlib import Format
 from dataclasses import dataclass
 from typing import Final, Literal, TypeAlias, final, get_args
 
@@ -86,7 +87,7 @@ def check_handler(handler: object) -> None:
         raise Misuse("the handler must be a function that takes a record, and not a generator")
     try:
         # A decorator may supply further arguments of the function that it wraps.
-        signature = inspect.signature(handler, follow_wrapped=False)
+        signature = inspect.signature(handler, follow_wrapped=False, annotation_format=Format.FORWARDREF)
     except TypeError, ValueError:
         return
     try:
