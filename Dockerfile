@@ -2,7 +2,7 @@
 ARG PYTHON_VERSION=3.14
 
 # This stage has the C compiler that mypyc needs.
-FROM python:${PYTHON_VERSION}-bookworm AS build
+FROM python:${PYTHON_VERSION}-trixie AS build
 ARG EXTRAS=all
 ARG ODRADEK_PURE=0
 WORKDIR /source
@@ -18,7 +18,7 @@ RUN python -m venv /opt/odradek \
     && /opt/odradek/bin/odradek kafka-scripts --into /opt/odradek/kafka/bin \
     && for script in /opt/odradek/kafka/bin/*.sh; do cp "$script" "${script%.sh}"; done
 
-FROM python:${PYTHON_VERSION}-slim-bookworm
+FROM python:${PYTHON_VERSION}-slim-trixie
 LABEL org.opencontainers.image.title="Odradek" \
       org.opencontainers.image.description="A Kafka platform in Python" \
       org.opencontainers.image.licenses="Apache-2.0"

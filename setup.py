@@ -44,6 +44,8 @@ C_UNITS_COUNT: Final = 4
 FULLY_OPTIMIZED: Final = ("net.", "wire.", "records.", "broker.dispatch", "broker.produce.", "storage.log.", "storage.segment.")
 # A file with this many entry points is hardly larger than a file with one.
 ENTRY_POINTS_PER_FILE: Final = 16
+# The hand-written modules are C23. GCC before 14 and Clang before 18 know that standard by the second name.
+C23_OPTIONS: Final = ("-std=gnu23", "-std=gnu2x")
 
 
 class NotCompiled(Exception):
@@ -127,11 +129,11 @@ class BuildCompiled(build_ext):
         """
         if os.environ.get("ODRADEK_PURE") == "1":
             raise NotCompiled("ODRADEK_PURE=1 was set during the build")
-        check_compiler()
+        standard = c23_option()
         self.library, *entry_points = translated_to_c(hot_modules())
         self.links = gather_entry_points(entry_points)
         built_entry_points = [extension for extension in entry_points if extension.name not in self.links]
-        self.distribution.ext_modules = [self.library, *built_entry_points, *written_in_c()]
+        self.distribution.ext_modules = [self.library, *built_entry_points, *written_in_c(standard)]
         # Finalize again now that the extensions exist. The first pass turned this option into a value that is not valid input.
         self.swig_opts = None
         self.parallel = True
@@ -217,30 +219,35 @@ def source_of(module_name: str) -> Path:
     return SOURCE / Path(*module_name.split(".")).with_suffix(".py")
 
 
-def written_in_c() -> list[Extension]:
+def written_in_c(standard: str) -> list[Extension]:
     """The hand-written modules. Each is one file that needs only Python's headers, and has an equivalent in Python."""
     sources = sorted(SOURCE.glob("odradek/*/_*.c"))
-    return [Extension(".".join(source.relative_to(SOURCE).with_suffix("").parts), [str(source)]) for source in sources]
+    return [
+        Extension(".".join(source.relative_to(SOURCE).with_suffix("").parts), [str(source)], extra_compile_args=[standard])
+        for source in sources
+    ]
 
 
-def check_compiler() -> None:
-    """Try the C compiler first, so that mypy does not run for nothing.
+def c23_option() -> str:
+    """Return the compiler's option for C23. This tries the compiler first, so that mypy does not run for nothing.
 
     Raises:
-        NotCompiled: there is no compiler, or it does not find Python's headers.
+        NotCompiled: there is no compiler, it does not know C23, or it does not find Python's headers.
     """
     command = (os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc").split()
     with tempfile.TemporaryDirectory() as directory:
         source = Path(directory) / "probe.c"
         source.write_text("#include <Python.h>\nint probe(void) { return 0; }\n", encoding="ascii")
         arguments = [f"-I{sysconfig.get_paths()['include']}", "-c", str(source), "-o", f"{source}.o"]
-        try:
-            probe = subprocess.run([*command, *arguments], capture_output=True, text=True, check=False)
-        except OSError as error:
-            raise NotCompiled(f"there is no C compiler ({command[0]}: {error.strerror})") from error
-    if probe.returncode != 0:
-        complaint = (probe.stderr.strip() or f"exit code {probe.returncode}").splitlines()[0]
-        raise NotCompiled(f"the C compiler does not work ({command[0]}: {complaint})")
+        for option in C23_OPTIONS:
+            try:
+                probe = subprocess.run([*command, option, *arguments], capture_output=True, text=True, check=False)
+            except OSError as error:
+                raise NotCompiled(f"there is no C compiler ({command[0]}: {error.strerror})") from error
+            if probe.returncode == 0:
+                return option
+    complaint = (probe.stderr.strip() or f"exit code {probe.returncode}").splitlines()[0]
+    raise NotCompiled(f"the C compiler does not work ({command[0]}: {complaint})")
 
 
 def translated_to_c(names: list[str]) -> list[Extension]:

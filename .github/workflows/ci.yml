@@ -32,7 +32,7 @@ jobs:
       - run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           apt-get update
-          apt-get install --yes --no-install-recommends maven
+          apt-get install --yes --no-install-recommends maven clang-22
       - uses: actions/setup-java@v5
         with:
           distribution: temurin
@@ -45,7 +45,8 @@ jobs:
         with:
           node-version: "26"
       - uses: mamba-org/setup-micromamba@v2
-      - run: bash .ci/run
+      # Debian 12's GCC is too old for the load generator, which is C23.
+      - run: CC=clang-22 bash .ci/run
       - uses: actions/upload-artifact@v4
         if: always()
         with:

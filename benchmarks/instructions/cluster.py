@@ -66,7 +66,7 @@ def running(python: str, launcher: Sequence[str], directory: Path) -> Iterator[t
     """Start each node with `launcher`, which takes the arguments of the `odradek` command, and kill the nodes afterwards."""
     library = directory / "lockstep.so"
     source = Path(__file__).with_name("lockstep.c")
-    _run(["cc", "-O2", "-shared", "-fPIC", "-o", library, source], "lockstep.c does not compile; it needs valgrind's headers")
+    _run(["cc", "-std=gnu23", "-O2", "-shared", "-fPIC", "-o", library, source], "lockstep.c does not compile; it needs valgrind's headers")
     Authority(has_fixed_sizes=True).issue().write(directory / "node.pem")
     ports = {node_id: {name: free_port() for name in PROTOCOLS} for node_id in NODE_IDS}
     with ExitStack() as stack:

@@ -45,11 +45,11 @@ int clock_gettime(clockid_t clock, struct timespec *result) {
     return 0;
 }
 
-int clock_nanosleep(clockid_t clock, int flags, const struct timespec *until, struct timespec *left) {
+int clock_nanosleep(clockid_t, int, const struct timespec *, struct timespec *) {
     return 0;
 }
 
-ssize_t getrandom(void *buffer, size_t size, unsigned flags) {
+ssize_t getrandom(void *buffer, size_t size, unsigned) {
     static unsigned state;
     if (state == 0) {
         state = setting("LOCKSTEP_SEED");

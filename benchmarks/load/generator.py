@@ -34,7 +34,7 @@ SOURCES_BY_PROGRAM: Final = {
     SINK_PROGRAM: ("sink.c",),
 }
 COMMON_SOURCES: Final = ("common.c",)
-COMPILER_OPTIONS: Final = ("-O2", "-std=gnu11", "-Wall", "-Wextra")
+COMPILER_OPTIONS: Final = ("-O2", "-std=gnu23", "-Wall", "-Wextra")
 # Beyond what was asked for: connecting, draining, and a broker that stands still for a while.
 GRACE_S: Final = 60
 # At a pace, requests that were due and could not even be sent are a broker that does not keep up, not a latency.

@@ -2,7 +2,6 @@
 #ifndef LOAD_H
 #define LOAD_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -15,7 +15,6 @@
 #include <endian.h>
 #include <errno.h>
 #include <getopt.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdlib.h>
 #include <string.h>

@@ -175,6 +175,16 @@ def test_every_compiled_module_runs_its_own_code_when_modules_share_their_last_n
 
 
 @needs_compiler
+def test_compiler_that_knows_c23_only_by_its_draft_name_is_enough(tree: Tree) -> None:
+    compiler = tree.script('case "$*" in *-std=gnu23*) echo "unrecognized option" >&2; exit 1;; *) exec cc "$@";; esac')
+    (tree.root / "src/odradek/wire/_by_hand.c").write_text('static_assert(__STDC_VERSION__ > 201710L, "C23");\n')
+
+    tree.build(environment={"CC": compiler})
+
+    assert tree.note().startswith("compiled")
+
+
+@needs_compiler
 def test_install_goes_on_when_the_compiler_fails_on_the_real_code(tree: Tree) -> None:
     compiler = tree.script('case "$*" in *build/mypyc*) echo "internal compiler error" >&2; exit 1;; *) exec cc "$@";; esac')
 

@@ -1,6 +1,5 @@
 /* `read_into_in_python` of file_reads.py, with one release of the GIL. */
 
-#define PY_SSIZE_T_CLEAN
 #include <Python.h>
 
 #include <errno.h>

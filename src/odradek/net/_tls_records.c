@@ -4,7 +4,6 @@
  * OpenSSL reports each new connection to the callbacks of CRYPTO_get_ex_new_index(3), which is how `wrap` finds the one that Python creates.
  */
 
-#define PY_SSIZE_T_CLEAN
 #include <Python.h>
 
 #include <dlfcn.h>

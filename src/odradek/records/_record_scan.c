@@ -1,6 +1,5 @@
 /* `RecordSurvey._scan` of record_survey.py without the GIL. It only reads its input, and allocates nothing while it does. */
 
-#define PY_SSIZE_T_CLEAN
 #include <Python.h>
 
 #include <stdbool.h>

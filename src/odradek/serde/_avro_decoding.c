@@ -4,7 +4,6 @@
  * the payload again with fastavro, which is the Python equivalent and the only source of error messages.
  */
 
-#define PY_SSIZE_T_CLEAN
 #include <Python.h>
 #include <stdint.h>
 

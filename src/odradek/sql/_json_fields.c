@@ -3,7 +3,6 @@
  * It validates each whole document, and declines the batch at anything that is malformed or unusual. The Python decoders then read that
  * batch, so only they coerce values and report errors. Every function that returns a bool returns false to decline. */
 
-#define PY_SSIZE_T_CLEAN
 #include <Python.h>
 
 #include <float.h>
