@@ -29,8 +29,7 @@ OPTIONS: list[dict[str, bool]] = [
 def both(make: Callable[[Any], type]) -> tuple[type, type]:
     """The class by each decorator, which `make` is given."""
     quick, usual = make(quick_dataclass.dataclass), make(dataclasses.dataclass)
-    # Python 3.11.2 leaves an unusable __weakref__ in a class with slots.
-    assert quick.__dict__.keys() - {"__doc__"} >= usual.__dict__.keys() - {"__doc__", "__annotations__", "__weakref__"}
+    assert quick.__dict__.keys() - {"__doc__"} >= usual.__dict__.keys() - {"__doc__", "__annotations__"}
     return quick, usual
 
 

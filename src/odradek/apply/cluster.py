@@ -68,14 +68,7 @@ class Cluster:
         return connected(addresses, ClientIdentity(CLIENT_ID, VERSION), timeout_s=self.timeout_s, connector=connector)
 
     def run(self, call: Coroutine[object, object, V]) -> V:
-        # In Python 3.11, a Runner computes the repr of its task's result, which is slow for the settings of thousands of topics.
-        results: list[V] = []
-
-        async def keep_result() -> None:
-            results.append(await call)
-
-        self._runner.run(keep_result())
-        return results[0]
+        return self._runner.run(call)
 
     def topics(self) -> dict[str, TopicDescription]:
         return dict(self.run(self.admin.describe_topics(None)).topics)

@@ -157,7 +157,7 @@ class ErrorCode(IntEnum):
     CONTROLLER_ID_NOT_REGISTERED = 136
 
 
-# An alias for the request path, because enum member lookups are slow in Python 3.11.
+# An alias for the request path, because an enum member lookup is slower than a global.
 NO_ERROR: Final = ErrorCode.NONE
 
 

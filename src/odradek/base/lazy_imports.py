@@ -3,7 +3,7 @@
 asyncio imports OpenSSL, and shutil imports compression codecs. Most nodes use neither, and they cost megabytes and start time. After
 `put_off`, an importer gets an empty module that loads itself on the first attribute access, like a lazy import in PEP 810.
 
-`importlib.util.LazyLoader` does the same, but in Python 3.11.7 a second thread can see a half-loaded module.
+`importlib.util.LazyLoader` would load the module at the next `import` statement for it, which reads `__spec__`.
 """
 
 from __future__ import annotations

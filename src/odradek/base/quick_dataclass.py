@@ -100,7 +100,7 @@ def _methods(fields: _Fields, options: dict[str, bool]) -> dict[str, object]:
         "__init__": _LaterInit(fields, positional, options),
         "__repr__": recursive_repr()(__repr__),
         "__match_args__": positional,
-        # For `copy.replace` of Python 3.13.
+        # For `copy.replace`.
         "__replace__": dataclasses.replace,
     }
     if options.get("eq", True):
@@ -115,7 +115,7 @@ def _methods(fields: _Fields, options: dict[str, bool]) -> dict[str, object]:
 
 
 def _values_of(names: list[str]) -> Callable[[object], object]:
-    """Return a getter that always yields a tuple, so that identical objects compare equal, as in the standard library."""
+    """Return a getter that always yields a tuple, so that identical objects compare equal."""
     if len(names) > 1:
         return attrgetter(*names)
     return lambda self: tuple([getattr(self, name) for name in names])

@@ -34,7 +34,7 @@ class Command(Protocol):
 
 
 class HelpLayout(argparse.RawDescriptionHelpFormatter):
-    """Prints an option's value once, after all of its names: `-b, --bootstrap HOST:PORT`."""
+    """A compact layout for usage lines, commands and large groups of options."""
 
     def __init__(self, prog: str, **given: Any) -> None:
         """Pass the width explicitly. argparse creates a formatter for every added option, and each would look up the width itself."""
@@ -70,19 +70,13 @@ class HelpLayout(argparse.RawDescriptionHelpFormatter):
         # argparse indents subcommands, but ignores that indentation when it measures the column.
         yield from getattr(action, "_get_subactions", list)()
 
-    def _format_action_invocation(self, action: argparse.Action) -> str:
-        if not action.option_strings or action.nargs == 0:
-            return super()._format_action_invocation(action)
-        value = self._format_args(action, self._get_default_metavar_for_optional(action))
-        return f"{', '.join(action.option_strings)} {value}"
-
 
 class CommandParser(argparse.ArgumentParser):
     """A parser that imports its command's module only when that command is selected."""
 
     def __init__(self, *, prog: str, description: str, epilog: str, entry: Entry | None = None) -> None:
         super().__init__(prog=prog, description=description, epilog=epilog, formatter_class=HelpLayout, allow_abbrev=False)
-        # Since Python 3.14 argparse colours the text that it formats itself, which is only part of our help pages.
+        # argparse colours the text that it formats itself, which is only part of our help pages.
         self.color = False
         self._entry = entry
         self._options_given: list[str] = []
@@ -147,11 +141,11 @@ class _UnmadeParser:
     run_of_noun: Callable[[argparse.ArgumentParser], Callable[[argparse.Namespace], int]]
 
     def __init__(self, *, prog: str, **_: object) -> None:
-        """Since Python 3.14 argparse passes more arguments than `prog`."""
+        """argparse passes more arguments than `prog`."""
         self._prog = prog
 
     def _check_help(self, action: argparse.Action) -> None:
-        """Python 3.14 calls this to validate the command's summary, which has no format placeholders."""
+        """argparse calls this to validate the command's summary, which has no format placeholders."""
 
     def parse_known_args(self, words: Sequence[str], namespace: None) -> tuple[argparse.Namespace, list[str]]:
         """Build the real parser and run it. argparse calls this for the selected command."""

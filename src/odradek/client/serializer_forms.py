@@ -361,7 +361,7 @@ def _ignores(function: Callable[..., Any], parameter: str) -> bool:
     if not any(code.co_code) or {"locals", "vars", "eval"} & set(code.co_names):
         return False
     for instruction in dis.get_instructions(code):
-        # Since Python 3.13, one instruction can load two variables.
+        # One instruction can load two variables.
         names = instruction.argval if isinstance(instruction.argval, tuple) else (instruction.argval,)
         if "LOAD_FAST" in instruction.opname and parameter in names:
             return False

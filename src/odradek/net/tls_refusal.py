@@ -45,7 +45,6 @@ def refusal_of(error: ssl.SSLError) -> ConnectionError:
     """Convert an OpenSSL error to the error that the transport logs."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return TlsFailure(f"the peer's certificate is not accepted: {error.verify_message}{clock_hint(error)}")
-    # Early releases of Python 3.11 report an unexpected EOF as a clean close.
     if isinstance(error, ssl.SSLEOFError | ssl.SSLZeroReturnError):
         return ConnectionError("the peer closed the connection during the TLS handshake: it may not accept our certificate")
     reason = error.reason or ""

@@ -13,7 +13,6 @@ from typing import Final
 from odradek.base.errors import Misuse
 from odradek.base.quick_dataclass import dataclass
 
-# Atomic groups replace possessive quantifiers that match too much before Python 3.11.5.
 _GAP: Final = r"(?>(?:\s|//[^\r\n]*+|/\*.*?\*/)*)"
 _QUOTED: Final = r"""  "(?:[^"\\]|\\.)*+"  |  '(?:[^'\\]|\\.)*+'  """
 _NAME: Final = rf"""{_QUOTED} | (?>(?:[^\s;"'=/]|/(?![/*]))+)"""

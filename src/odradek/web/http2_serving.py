@@ -101,9 +101,7 @@ class _Connection(TCPServer):
             return
         transports.add(transport)
         try:
-            # Python 3.11 logs an error for a connection's task that shutdown cancels.
-            with suppress(asyncio.CancelledError):
-                await super().run()
+            await super().run()
         finally:
             transports.discard(transport)
 
@@ -120,7 +118,7 @@ class _Connection(TCPServer):
 
     async def _close(self) -> None:
         timeout_s = _CLOSE_S if self.context.terminated.is_set() else self.config.limits.stall_s
-        timer = self.loop.call_later(timeout_s, _abort, self.writer.transport)
+        timer = self.loop.call_later(timeout_s, self.writer.transport.abort)
         try:
             with suppress(OSError):
                 await super()._close()
@@ -130,13 +128,7 @@ class _Connection(TCPServer):
     async def _initiate_server_close(self) -> None:
         await super()._initiate_server_close()
         if self.context.terminated.is_set():
-            self.loop.call_later(_CLOSE_S, _abort, self.writer.transport)
-
-
-def _abort(transport: asyncio.WriteTransport) -> None:
-    # Early releases of Python 3.11 fail to abort a TLS transport that was closed twice.
-    with suppress(AttributeError):
-        transport.abort()
+            self.loop.call_later(_CLOSE_S, self.writer.transport.abort)
 
 
 @asynccontextmanager
@@ -152,10 +144,10 @@ async def serving_http2(host: ASGIApp, settings: HostSettings, sockets: list[soc
         yield Served(settings.address.host, sockets[0].getsockname()[1], "https" if settings.tls else "http")
     finally:
         stopping.set()
-        # Since Python 3.12, hypercorn waits for its connections without a limit.
+        # hypercorn waits for its connections without a limit.
         await asyncio.wait([running], timeout=GRACE_S + _CLOSE_S)
         for transport in list(config.transports):
-            _abort(transport)
+            transport.abort()
         running.cancel()
         await asyncio.gather(running, return_exceptions=True)
 

@@ -56,7 +56,7 @@ class RunnerState(Enum):
     OVER = "over"
 
 
-# Used for every request: an enum member lookup costs 900 instructions in Python 3.11.
+# Used for every request: an enum member lookup is slower than a global.
 ACTIVE: Final = RunnerState.ACTIVE
 NOT_COMPRESSED: Final = Codec.NONE
 # How long a shard suspends its timers after timer work produced a batch larger than the topic allows.

@@ -44,7 +44,7 @@ class ClosedWhenAbandoned(ABC):
     def _background(self) -> Self:
         if self._twin is None:
             self._twin = object.__new__(type(self))
-            # A copy, because Python 3.13 stores the values of the original dictionary inside the object that is to be collected.
+            # A copy, because Python stores the values of the original dictionary inside the object that is to be collected.
             self._twin.__dict__ = self.__dict__ = dict(self.__dict__.items())
         return self._twin
 

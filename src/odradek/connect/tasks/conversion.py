@@ -20,7 +20,7 @@ from odradek.records.record import Header
 
 # The partition and the offset of a DLQ record without context headers.
 UNKNOWN_POSITION: Final = -1
-# Module constants: enum attribute access is slow on 3.11.
+# Module constants: an enum member lookup is slower than a global.
 KEY_STAGE: Final = Stage.KEY_CONVERTER
 VALUE_STAGE: Final = Stage.VALUE_CONVERTER
 HEADER_STAGE: Final = Stage.HEADER_CONVERTER

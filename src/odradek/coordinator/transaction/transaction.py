@@ -43,7 +43,7 @@ class TransactionState(IntEnum):
         return "".join(word.capitalize() for word in self.name.split("_"))
 
 
-# Aliases for the request path: an enum member lookup costs 900 instructions in Python 3.11.
+# Aliases for the request path: an enum member lookup is slower than a global.
 ONGOING: Final = TransactionState.ONGOING
 PREPARE_COMMIT: Final = TransactionState.PREPARE_COMMIT
 COMPLETE_COMMIT: Final = TransactionState.COMPLETE_COMMIT

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from datetime import datetime
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+from typing import Any, TypeAlias, TypeVar
 
 from odradek.streams.dsl.each_update import spread_each_update
 from odradek.streams.dsl.graph import GlobalStoreStep, Graph, SourceStep, TableSourceStep
@@ -29,13 +29,8 @@ from odradek.streams.topology.names import caller_location, checked_name
 from odradek.streams.topology.nodes import SourceNode
 from odradek.streams.topology.topology import Topology
 
-if TYPE_CHECKING:
-    import typing_extensions
-
-    K = typing_extensions.TypeVar("K", default=str)
-    V = typing_extensions.TypeVar("V", default=Any)
-else:
-    K, V = TypeVar("K"), TypeVar("V")
+K = TypeVar("K", default=str)
+V = TypeVar("V", default=Any)
 
 # Takes (value), (key, value) or (key, value, record), and returns a datetime or milliseconds since the epoch.
 TimestampFunction: TypeAlias = Callable[..., float | datetime]

@@ -235,11 +235,7 @@ class AggregatableStream(Generic[K, V, ResultKey]):
         adders = [(name, each.adder()) for name, each in columns.items()]
 
         def add(key: Any, value: Any, states: Any, record: Any) -> Any:
-            # Before Python 3.12, a comprehension costs one more call.
-            added = {}
-            for name, adder in adders:
-                added[name] = adder(key, value, states.get(name), record)
-            return added
+            return {name: adder(key, value, states.get(name), record) for name, adder in adders}
 
         def merge(first: Any, second: Any) -> Any:
             return {name: each.merge(first.get(name), second.get(name)) for name, each in columns.items()}

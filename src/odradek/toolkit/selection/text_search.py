@@ -11,7 +11,6 @@ from odradek.toolkit.display.shown_data import Decoded, compact_json
 from odradek.toolkit.selection.record_filter import Predicate, is_binary
 from odradek.values.binary_numbers import encodes_number
 
-# Before Python 3.11.5, a possessive group would also match the start of an incomplete escape.
 _ESCAPES: Final = re.compile(r'(?>(?:\\u[0-9a-fA-F]{4}|\\["\\/bfnrt])+)')
 _PUNCTUATION: Final = re.compile(r"([\[\]{},:]\s*+|(?<!\s)\s++[\[\]{},:]\s*+)")
 _TOKEN: Final = re.compile(r'("(?:[^"\\]++|\\.)*+"?)|([\[\]{},:])|\s++')

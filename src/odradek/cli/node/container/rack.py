@@ -22,7 +22,7 @@ TIMEOUT_S: Final = 30.0
 
 def node_labels(node: str, host: str, port: int, credentials: Path) -> dict[str, str]:
     """`credentials` has a service account's `token` and the API server's `ca.crt`. Raises OSError or HTTPException."""
-    # Since Python 3.13, the default context rejects certificates without key identifiers, which older clusters have.
+    # The default context rejects certificates without key identifiers, which older clusters have.
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     tls.load_verify_locations(credentials / "ca.crt")
     headers = {"Authorization": f"Bearer {(credentials / 'token').read_text().strip()}"}

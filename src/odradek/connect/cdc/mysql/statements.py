@@ -6,7 +6,6 @@ import re
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-# An atomic group replaces the possessive quantifier, which matches too much before Python 3.11.5.
 _COMMENTS: Final = re.compile(r"(?>(?:\s|/\*(?!!).*?\*/|(?:--|#)[^\n]*\n|/\*!\d*)*)", re.DOTALL)
 _NAME: Final = r"`(?:[^`]|``)+`|\"[^\"]+\"|[\w$]+"
 _DDL: Final = re.compile(

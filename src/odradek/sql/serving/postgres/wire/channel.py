@@ -7,7 +7,6 @@ import socket
 import ssl
 import struct
 from collections.abc import Callable
-from contextlib import suppress
 from typing import Final, final
 
 from odradek.sql.serving.postgres.wire.messages import LIMIT_EXCEEDED, PostgresError, violation
@@ -142,9 +141,7 @@ class Channel:
         except OSError:
             pass
         finally:
-            # In Python 3.11, a TLS transport that was closed twice has dropped its protocol, and needs no abort.
-            with suppress(AttributeError):
-                self._writer.transport.abort()
+            self._writer.transport.abort()
 
 
 async def open_channel(client: socket.socket, tls: ssl.SSLContext | None) -> tuple[Channel, bytes]:

@@ -86,7 +86,6 @@ class LineReader:
         self._quoted = re.compile(b"%b(%b)%b" % (quote, inside_quotes, quote))
         # Delimiters and line breaks are data in a protected part, which starts with `_opener`.
         self._opener, protected = (options.quote, quote + inside_quotes + quote) if self._is_csv else (b"\\", rb"\\.")
-        # Before Python 3.11.5, a possessive group would also match an unterminated quote, so these are atomic groups.
         self._complete = re.compile(b"(?>(?:[^%b]++|%b)*)" % (re.escape(self._opener), protected), re.DOTALL)
         self._field = re.compile(b"(?>(?:[^\r%b%b]++|%b)*)" % (re.escape(self._opener), delimiter, protected), re.DOTALL)
 
