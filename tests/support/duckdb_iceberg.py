@@ -15,7 +15,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
-VERSION: Final = "1.5.5"
+VERSION: Final = "2.0.0"
 # The first two are what the last one needs.
 EXTENSIONS: Final = ("avro", "httpfs", "iceberg")
 _HOME: Final = Path.home() / ".cache" / "odradek" / "duckdb" / f"{VERSION}-{sys.version_info.major}.{sys.version_info.minor}"

@@ -9,8 +9,8 @@ from contextlib import suppress
 from functools import cache
 from pathlib import Path
 
-from tests.support.duckdb_iceberg import VERSION
-
+# The last release for which the extension is on PyPI.
+VERSION = "1.5.5"
 _HOME = Path.home() / ".cache" / "odradek" / "duckdb" / f"tpch-{VERSION}-{sys.version_info.major}.{sys.version_info.minor}"
 _PROGRAM = """
 import duckdb, json, sys

@@ -4,7 +4,7 @@ Holds three things: where the jars of a release lie (a cache of our own, filled 
 tools, or a programme of ours on top of them, is run by class name, and how one combined node (broker and controller, a quorum of one) is
 formatted, started and stopped.
 
-A machine without Java 17, or to which Maven cannot bring the jars, has no reference; `missing_reason` says why, and a test skips with it.
+A machine without Java 25, or to which Maven cannot bring the jars, has no reference; `missing_reason` says why, and a test skips with it.
 The node takes two free ports of the loopback address; another process may take one of them in between, so a start that dies is tried again.
 """
 

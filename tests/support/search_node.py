@@ -1,7 +1,7 @@
 """OpenSearch itself, from Maven Central, as a server for tests: never a dependency of the product.
 
 The jars of one fixed version lie in a cache of our own, which Maven fills once. `java/SearchNode.java` runs a node on a free port of the
-loopback address, and ends with its standard input, so that none stays behind. A machine without Java 17 or Maven has no such server;
+loopback address, and ends with its standard input, so that none stays behind. A machine without Java 25 or Maven has no such server;
 `missing_reason` says why, and a test skips with it.
 """
 
@@ -16,13 +16,13 @@ from functools import cache
 from pathlib import Path
 from typing import Final, Self
 
-VERSION: Final = "2.19.6"
+VERSION: Final = "3.9.0"
 _SOURCE: Final = Path(__file__).with_name("java") / "SearchNode.java"
 _ARTIFACTS: Final = (
     ("org.opensearch", "opensearch", VERSION),
     ("org.opensearch.plugin", "transport-netty4-client", VERSION),
     ("org.opensearch.plugin", "analysis-common", VERSION),
-    ("org.apache.logging.log4j", "log4j-core", "2.25.3"),
+    ("org.apache.logging.log4j", "log4j-core", "2.26.1"),
 )
 # A node of a test lives for seconds: the quick compiler and the plain collector start it with half the processor time.
 _JAVA: Final = ("java", "-Xms256m", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData")

@@ -3,21 +3,26 @@ import java.util.List;
 import java.util.Map;
 
 import org.opensearch.Version;
-import org.opensearch.analysis.common.CommonAnalysisPlugin;
+import org.opensearch.analysis.common.CommonAnalysisModulePlugin;
 import org.opensearch.common.settings.Settings;
 import org.opensearch.http.HttpServerTransport;
 import org.opensearch.node.InternalSettingsPreparer;
 import org.opensearch.node.Node;
-import org.opensearch.transport.Netty4Plugin;
+import org.opensearch.plugins.PluginInfo;
+import org.opensearch.transport.Netty4ModulePlugin;
 
 /** One node of OpenSearch on the loopback address, with its data in the directory that is given. Prints its port, and ends with standard input. */
 public final class SearchNode extends Node {
     private SearchNode(Settings settings) {
         super(
             InternalSettingsPreparer.prepareEnvironment(settings, Map.of(), null, () -> "node"),
-            List.of(Netty4Plugin.class, CommonAnalysisPlugin.class),
+            List.of(plugin(Netty4ModulePlugin.class), plugin(CommonAnalysisModulePlugin.class)),
             true
         );
+    }
+
+    private static PluginInfo plugin(Class<?> type) {
+        return new PluginInfo(type.getSimpleName(), "", "1", Version.CURRENT, "25", type.getName(), List.of(), false);
     }
 
     public static void main(String[] arguments) throws Exception {
