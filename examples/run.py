@@ -7,6 +7,7 @@ A recipe's requirements.txt lists every package, including the dependencies, and
 import argparse
 import hashlib
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -18,6 +19,10 @@ EXAMPLES = Path(__file__).resolve().parent
 RECIPES = sorted(path.parent.name for path in EXAMPLES.glob("*/recipe.py"))
 CACHE = Path.home() / ".cache" / "odradek" / "recipes"
 MAVEN = "https://repo.maven.apache.org/maven2"
+# PyFlink has no wheel for Python 3.14, and its source does not build there. Only Python UDFs use the wheel's compiled modules.
+PIP_OPTIONS = {"flink": ["--python-version", "3.12"]}
+# Spark 4.1 is the latest release with an Iceberg runtime, and it does not run on Java 25.
+SPARK_JAVA_VERSIONS = ("17", "21")
 
 
 def install(name: str) -> Path:
@@ -33,7 +38,7 @@ def install(name: str) -> Path:
         (partial / "jars").mkdir(parents=True)
         if requirements.exists():
             print(f"installing into {target}", flush=True)
-            pip = [sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--no-compile"]
+            pip = [sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--no-compile", *PIP_OPTIONS.get(name, ())]
             subprocess.run([*pip, "--target", partial, "-r", requirements], check=True)
         for coordinates in jars.read_text().split() if jars.exists() else ():
             group, artifact, version = coordinates.split(":")
@@ -45,13 +50,30 @@ def install(name: str) -> Path:
     return target
 
 
+def spark_java_home() -> Path | None:
+    """Find a Java that Spark supports: the one in JAVA_HOME, or one of the system's."""
+    configured = [Path(os.environ["JAVA_HOME"])] if os.environ.get("JAVA_HOME") else []
+    for home in (*configured, *sorted(Path("/usr/lib/jvm").glob("*"))):
+        release = home / "release"
+        version = re.search(r'^JAVA_VERSION="(\d+)', release.read_text(), re.MULTILINE) if release.exists() else None
+        if version and version[1] in SPARK_JAVA_VERSIONS:
+            return home
+    return None
+
+
 def run(name: str, part: str) -> bool:
     print(f"== {name}", flush=True)
-    if (EXAMPLES / name / "jars.txt").exists() and shutil.which("java") is None:
-        print("this recipe needs Java 17 on the PATH", file=sys.stderr)
+    environment = dict(os.environ)
+    if name == "spark":
+        if (java_home := spark_java_home()) is None:
+            print(f"Spark needs Java {' or '.join(SPARK_JAVA_VERSIONS)}; install one, and set JAVA_HOME to it", file=sys.stderr)
+            return False
+        environment["JAVA_HOME"] = str(java_home)
+    elif (EXAMPLES / name / "jars.txt").exists() and shutil.which("java") is None:
+        print("this recipe needs Java 25 on the PATH", file=sys.stderr)
         return False
     engine = install(name)
-    environment = {**os.environ, "PYTHONPATH": f"{engine}{os.pathsep}{EXAMPLES}", "RECIPE_JARS": str(engine / "jars")}
+    environment |= {"PYTHONPATH": f"{engine}{os.pathsep}{EXAMPLES}", "RECIPE_JARS": str(engine / "jars")}
     scripts = sorted((EXAMPLES / name).glob(part))
     return bool(scripts) and all(subprocess.run([sys.executable, path], env=environment, check=False).returncode == 0 for path in scripts)
 

@@ -82,7 +82,7 @@ def _wait_for_servers(broker: Broker, service_id: str, server_count: int) -> Non
 @contextmanager
 def flink_jvm(directory: Path) -> Iterator[subprocess.Popen[str]]:
     if shutil.which("javac") is None:
-        raise NotMeasurable("Flink needs a JDK 17 on the PATH")
+        raise NotMeasurable("Flink needs a JDK 25 on the PATH")
     home = install("flink")
     classes = f"{directory}:{home}/pyflink/lib/*:{home}/jars/*"
     subprocess.run(["javac", "-proc:none", "-cp", classes, "-d", directory, Path(__file__).with_name("FlinkJobs.java")], check=True)

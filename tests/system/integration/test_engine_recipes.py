@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from examples.run import spark_java_home
 from tests.support.database_server import missing_reason
 
 REPOSITORY = Path(__file__).resolve().parents[3]
@@ -19,6 +20,8 @@ REPOSITORY = Path(__file__).resolve().parents[3]
 def test_engine_recipe_passes(engine, part):
     if shutil.which("java") is None:
         pytest.skip("Java is not installed")
+    if engine == "spark" and spark_java_home() is None:
+        pytest.skip("Spark needs Java 17 or 21")
     if part == "recipe_database.py" and (reason := missing_reason("postgresql")):
         pytest.skip(reason)
     command = [sys.executable, "examples/run.py", engine, "--part", part]
