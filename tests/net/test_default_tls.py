@@ -5,7 +5,6 @@ import ssl
 from pathlib import Path
 
 import pytest
-from cryptography import x509
 
 import odradek
 from odradek.net.default_tls import default_context
@@ -17,8 +16,7 @@ from tests.web.hosted import hosted
 
 
 def test_ca_without_key_usage_is_trusted_only_if_it_is_configured(tmp_path, monkeypatch):
-    authority = Authority()
-    assert not any(isinstance(extension.value, x509.KeyUsage) for extension in authority.certificate.extensions)
+    authority = Authority(has_key_usage=False)
     ca_file = authority.write(tmp_path / "ca.pem")
 
     async def run():

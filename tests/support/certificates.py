@@ -45,10 +45,11 @@ class Certificate:
 class Authority:
     """Signs whatever a test wants."""
 
-    def __init__(self, *, has_fixed_sizes: bool = False) -> None:
+    def __init__(self, *, has_fixed_sizes: bool = False, has_key_usage: bool = True) -> None:
         """With `has_fixed_sizes`, keys are Ed25519, so that every handshake has the same length and a simulation is repeatable."""
         self._new_key = ed25519.Ed25519PrivateKey.generate if has_fixed_sizes else lambda: ec.generate_private_key(ec.SECP256R1())
         self._digest = None if has_fixed_sizes else hashes.SHA256()
+        self._has_key_usage = has_key_usage
         self._key = self._new_key()
         self._name = named("test authority")
         self.certificate = self._sign(self._name, self._key.public_key(), days=90, host=None, is_authority=True)
@@ -101,6 +102,13 @@ class Authority:
             .add_extension(x509.SubjectKeyIdentifier.from_public_key(key), critical=False)
             .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key()), critical=False)
         )
+        if is_authority and self._has_key_usage:
+            # Python's default context requires this of a CA.
+            usage = x509.KeyUsage(
+                digital_signature=True, key_cert_sign=True, crl_sign=True, content_commitment=False, key_encipherment=False,
+                data_encipherment=False, key_agreement=False, encipher_only=False, decipher_only=False,
+            )  # fmt: skip
+            builder = builder.add_extension(usage, critical=True)
         if host is not None:
             name = x509.IPAddress(ip_address(host)) if host[0].isdecimal() else x509.DNSName(host)
             builder = builder.add_extension(x509.SubjectAlternativeName([name]), critical=False)
