@@ -5,11 +5,14 @@ import json
 import operator
 import pickle
 import struct
-from unittest.mock import Mock
+from decimal import Decimal
+from unittest.mock import create_autospec
 
 import msgpack
 import msgspec
+import pydantic
 import pytest
+import yaml
 from confluent_kafka.schema_registry.avro import AsyncAvroSerializer
 from confluent_kafka.serialization import (
     DoubleDeserializer,
@@ -22,7 +25,8 @@ from confluent_kafka.serialization import (
 from google.protobuf.wrappers_pb2 import StringValue
 from kafka.serializer import DefaultSerializer, Deserializer, JsonSerializer, Serializer
 
-from odradek.client import Consumer, Header, Misuse, Producer, ShareConsumer, TopicPartition, blocking
+from odradek.client import Consumer, Header, Misuse, Producer, ShareConsumer, TopicPartition, blocking, called_with
+from odradek.client.producer.core.record_parts import as_bytes
 from odradek.client.serialization import deserializing, serializing
 from odradek.streams import Streams, TopologyError
 from odradek.streams.serdes import Serde, SerdeUse
@@ -36,7 +40,34 @@ CONTEXT = SerializationContext("orders", MessageField.VALUE)
 # Constructors only check their arguments, and never connect.
 UNUSED_ADDRESS = "broker.invalid:9092"
 
+
+class Forwarding(StringSerializer):
+    def __call__(self, *arguments):
+        value, context = arguments
+        return super().__call__(value, context)
+
+
+class Order(pydantic.BaseModel):
+    item: str
+
+
+def without_wraps(function):
+    return lambda *arguments, **keywords: function(*arguments, **keywords)
+
+
+def with_wraps(function):
+    return functools.wraps(function)(without_wraps(function))
+
+
 ONE_ARGUMENT = [
+    (lambda order: json.dumps(order).encode(), json.loads, ORDER),
+    (Order.model_dump_json, Order.model_validate_json, Order(item="tea")),
+    (json.dumps, functools.partial(json.loads, parse_float=Decimal), ORDER),
+    (functools.partial(json.dumps, sort_keys=True), yaml.safe_load, ORDER),
+    (without_wraps(orjson.dumps), with_wraps(json.loads), ORDER),
+    (functools.lru_cache(str.encode), functools.partial(str, encoding="utf-8"), "thé"),
+    (struct.Struct(">i").pack, int.from_bytes, 7),
+    ("{}".format, float, 1.5),
     (orjson.dumps, orjson.loads, ORDER),
     (functools.partial(orjson.dumps, option=orjson.OPT_SORT_KEYS), json.loads, ORDER),
     (pickle.dumps, pickle.loads, ORDER),
@@ -55,7 +86,13 @@ WITH_CONTEXT = [
     (StringSerializer("utf_16"), StringDeserializer("utf_16"), "thé"),
     (DoubleSerializer(), DoubleDeserializer(), 1.5),
     (lambda user, ctx: f"{ctx.topic}-{ctx.field.value}:{user}".encode(), lambda raw, context: raw.decode().partition(":")[2], "anna"),
-    (lambda user, _: orjson.dumps(user), lambda x, y: orjson.loads(x), ORDER),
+    (lambda user, _: orjson.dumps(user), lambda raw, _ctx: orjson.loads(raw), ORDER),
+    (
+        lambda user, ctx=None: f"{ctx.topic}:{user}".encode(),
+        with_wraps(lambda raw, ctx: raw.decode().removeprefix(f"{ctx.topic}:")),
+        "anna",
+    ),
+    (Forwarding(), StringDeserializer(), "thé"),
 ]
 
 
@@ -81,16 +118,17 @@ class Pairing:
         return topic, data
 
 
+class Swapped(StringSerializer):
+    def __call__(self, topic, data):
+        return topic, data
+
+
 FAMILIAR = [
     *[(write, read, value, write(value)) for write, read, value in ONE_ARGUMENT],
     *[(write, read, value, write(value, CONTEXT)) for write, read, value in WITH_CONTEXT],
     (JsonSerializer(), JsonSerializer(), ORDER, JsonSerializer().serialize("orders", [], ORDER)),
     (OlderSerializer(), OlderSerializer(), "tea", b"orders:tea"),
 ]
-
-
-def without_wraps(function):
-    return lambda *arguments, **keywords: function(*arguments, **keywords)
 
 
 async def encode_later(value):
@@ -100,7 +138,7 @@ async def encode_later(value):
 @pytest.mark.parametrize(("serializer", "deserializer", "value", "data"), FAMILIAR)
 def test_familiar_form_gives_the_bytes_of_its_library_and_keeps_nulls(serializer, deserializer, value, data):
     write, read = serializing(serializer, is_key=False), deserializing(deserializer, is_key=False)
-    assert (write("orders", value, []), read("orders", data, ())) == (data, value)
+    assert (write("orders", value, []), read("orders", as_bytes(data), ())) == (data, value)
     assert (write("orders", None, []), read("orders", None, ())) == (None, None)
 
 
@@ -113,7 +151,7 @@ def test_streams_writes_and_reads_with_a_familiar_form(serializer, deserializer,
     with app.test() as test:
         test.send("in", b"")
     assert seen == [value]
-    assert serde.encoder(SerdeUse("orders", is_key=False))(value) == data
+    assert serde.encoder(SerdeUse("orders", is_key=False))(value) == as_bytes(data)
 
 
 @pytest.mark.parametrize("serde", [JsonSerializer(), Serde.of(json.dumps, json.loads)])
@@ -135,17 +173,15 @@ def test_streams_names_the_remedy_for_half_of_a_serde(given):
     "function",
     [
         lambda topic, value: (topic, value),
-        lambda t, v: (t, v),
-        lambda a, b: (a, b),
-        lambda first, second: (first, second),
-        lambda topic, data=None: (topic, data),
-        lambda name, value=None, encoding="utf-8": (name, value),
-        lambda topic, c: (topic, c),
-        lambda topic, *rest: (topic, *rest),
-        lambda *arguments: arguments,
+        lambda _, value: ("orders", value),
+        lambda _topic, raw, encoding="utf-8": (_topic, raw),
         Pairing(),
+        Swapped(),
         functools.partial(lambda prefix, topic, data: (topic, data), "x"),
-        Mock(spec=["__call__"], side_effect=lambda *arguments: arguments),
+        with_wraps(lambda topic, data: (topic, data)),
+        functools.wraps(json.dumps)(lambda topic, data: (topic, data)),
+        called_with(lambda t, v: (t, v), "topic", "data"),
+        called_with(lambda *arguments: arguments, "topic", "data"),
     ],
 )
 def test_function_of_topic_and_data_gets_both_and_also_nulls(function):
@@ -154,10 +190,62 @@ def test_function_of_topic_and_data_gets_both_and_also_nulls(function):
         assert [call("orders", data, []) for data in (b"tea", None)] == [("orders", b"tea"), ("orders", None)]
 
 
-@pytest.mark.parametrize("hidden", [orjson.dumps, StringSerializer(), lambda value, ctx=None: pickle.dumps(value)])
-def test_wrapper_that_hides_its_signature_cannot_write_the_topic_name(hidden):
-    with pytest.raises(Misuse, match=r"value_serializer was called with .* returned the topic's name"):
-        serializing(without_wraps(hidden), is_key=False)("orders", "tea", [])
+@pytest.mark.parametrize(
+    "function",
+    [
+        lambda t, v: v,
+        lambda value, c: value,
+        lambda topic, ctx: topic,
+        lambda topic, data=None: data,
+        lambda topic, indent=None: topic,
+        lambda destination, value=None: value,
+        lambda topic, *rest: rest[0],
+        lambda value, *, schema: value,
+        yaml.load,
+        json.dump,
+    ],
+)
+def test_function_that_leaves_the_position_of_the_data_open_is_rejected(function):
+    for adapt in (serializing, deserializing):
+        with pytest.raises(Misuse, match=r"takes \(.*called_with"):
+            adapt(function, is_key=False)
+    with pytest.raises(TopologyError, match="called_with"):
+        Serde.of(function, json.loads)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "expected"), [(["data"], "tea:None"), (["topic", "data"], "orders:tea"), (["data", "ctx"], "tea:orders")]
+)
+def test_stated_form_replaces_the_rule(arguments, expected):
+    stated = called_with(lambda first, second=None: f"{first}:{getattr(second, 'topic', second)}", *arguments)
+
+    assert serializing(stated, is_key=False)("orders", "tea", []) == expected
+    assert Serde.of(stated, bytes.decode).encoder(SerdeUse("orders", is_key=False))("tea") == expected.encode()
+
+
+@pytest.mark.parametrize("arguments", [(), ("data", "topic"), ("topic", "data")])
+def test_stated_form_must_exist_and_fit(arguments):
+    with pytest.raises(Misuse):
+        called_with(json.dumps, *arguments)
+
+
+@pytest.mark.parametrize("error", [TypeError("invalid"), KeyError("id"), ConnectionError("down")])
+def test_each_record_causes_one_call_even_if_it_fails(error):
+    function = create_autospec(lambda first, second=None: b"", side_effect=[error, None, b"cake"])
+    call = serializing(function, is_key=False)
+
+    with pytest.raises(type(error)):
+        call("orders", "bad", [])
+
+    assert [call("orders", data, []) for data in ("tea", None, "cake")] == [None, None, b"cake"]
+    assert [made.args for made in function.call_args_list] == [("bad",), ("tea",), ("cake",)]
+
+
+def test_function_can_add_a_header_through_its_context():
+    headers = []
+    call = serializing(lambda value, ctx: ctx.headers.append(("type", b"text")) or value, is_key=False)
+
+    assert (call("orders", "tea", headers), headers) == ("tea", [Header("type", b"text")])
 
 
 @pytest.mark.parametrize(

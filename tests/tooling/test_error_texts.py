@@ -18,7 +18,6 @@ ALLOWED = {
     "cli/connect/offsets.py": "Kafka Connect, whose REST API has only a status and a message",
     "cli/doctor/port_inspection.py": "OpenSSL",
     "client/admin/any_type.py": "Kafka, whose protocol has only a code and a message",
-    "client/serializer_fallback.py": "Python and users' serializers",
     "client/streams_group/heartbeats.py": "Kafka, whose protocol has only a code and a message",
     "connect/cdc/mysql/source.py": "MySQL",
     "connect/connectors/": "the systems that connectors read and write",

@@ -15,13 +15,12 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, final, runtime_checkable
 
 from odradek.base.dependency_errors import DependencyUnavailable
 from odradek.base.dependency_errors import WouldWait as WouldWait
-from odradek.base.errors import Misuse
 from odradek.base.identifiers import TopicPartition
 from odradek.client.errors import ClientError
 from odradek.client.producer.core.record_parts import headers_of
 from odradek.client.record_types import Value
-from odradek.client.serializer_fallback import FallbackCaller, is_topic_name
-from odradek.client.serializer_forms import STATE_THE_FORM, Form, Recognized, is_from, reads_second_parameter, recognize, warn_if_ambiguous
+from odradek.client.serializer_forms import Form, Recognized, recognize
+from odradek.client.signatures import is_from
 from odradek.records.record import Header
 
 if TYPE_CHECKING:
@@ -105,7 +104,7 @@ def function_serializer(serializer: Serializer | RecordSerializer, argument: str
         Misuse: the serializer has no known form. The message calls it `argument`.
     """
     recognized = recognize(serializer, "serialize", argument)
-    return None if recognized.form in _FORMS_WITH_HEADERS else _without_headers(recognized, argument)
+    return None if recognized.form in _FORMS_WITH_HEADERS else _without_headers(recognized)
 
 
 def pair_serializer(
@@ -129,9 +128,9 @@ def serializing(
     if form is Form.RECORD:
         return lambda topic, data, headers: function(topic, data, is_key=is_key, headers=headers)
     if form not in _FORMS_WITH_HEADERS:
-        plain = _without_headers(recognized, argument)
+        plain = _without_headers(recognized)
         return lambda topic, data, headers: plain(topic, data)
-    call = _with_headers(recognized, argument, is_key=is_key)
+    call = _with_headers(recognized, is_key=is_key)
 
     def serialize(topic: str, data: Any, headers: list[Header]) -> Any:
         serialized = call(topic, data, headers)
@@ -154,14 +153,14 @@ def deserializing(
     function, form = recognized.function, recognized.form
     if form is Form.RECORD:
         return lambda topic, data, headers: function(topic, data, is_key=is_key, headers=headers)
-    if form is Form.DATA and recognized.hint is None and not recognized.is_ambiguous:
+    if form is Form.DATA:
         return lambda topic, data, headers: None if data is None else function(data)
     if form is Form.TOPIC_AND_DATA:
         return lambda topic, data, headers: function(topic, data)
     if form not in _FORMS_WITH_HEADERS:
-        plain = _without_headers(recognized, argument)
+        plain = _without_headers(recognized)
         return lambda topic, data, headers: plain(topic, data)
-    call = _with_headers(recognized, argument, is_key=is_key)
+    call = _with_headers(recognized, is_key=is_key)
     # Any call may send a blocking request.
     may_wait = _uses_confluent_registry(function)
 
@@ -177,38 +176,17 @@ def _field(is_key: bool) -> str:
     return "key" if is_key else "value"
 
 
-def _without_headers(recognized: Recognized, argument: str) -> TopicSerializer:
-    warn_if_ambiguous(recognized, argument)
-    function, form, hint, _ = recognized
-    if hint is not None:
-        return FallbackCaller(function, hint, argument).call
+def _without_headers(recognized: Recognized) -> TopicSerializer:
+    function, form = recognized.function, recognized.form
     if form is Form.TOPIC_AND_DATA:
         return function
     if form is Form.DATA:
         return lambda topic, data: None if data is None else function(data)
-    if form is Form.METHOD_OF_TOPIC_AND_DATA:
-        return lambda topic, data: None if data is None else function(topic, data)
-
-    # Such a function may replace a missing key with the topic's name.
-    may_replace_null = reads_second_parameter(function)
-    is_confirmed = False
-
-    def call_and_check(topic: str, data: Any) -> Any:
-        nonlocal is_confirmed
-        result = function(topic, data)
-        if is_confirmed or (may_replace_null and isinstance(data, str | bytes | None) and not data):
-            return result
-        if is_topic_name(result, topic, data):
-            raise Misuse(f"{argument} was called with (topic, data) and returned the topic's name: {STATE_THE_FORM}")
-        is_confirmed = data is not None and not is_topic_name(result, topic, None)
-        return result
-
-    return call_and_check
+    return lambda topic, data: None if data is None else function(topic, data)
 
 
-def _with_headers(recognized: Recognized, argument: str, *, is_key: bool) -> Callable[[str, Any, list[Header]], Any]:
-    warn_if_ambiguous(recognized, argument)
-    function, form, hint, _ = recognized
+def _with_headers(recognized: Recognized, *, is_key: bool) -> Callable[[str, Any, list[Header]], Any]:
+    function, form = recognized.function, recognized.form
     if form is Form.METHOD_WITH_HEADERS:
         return lambda topic, data, headers: None if data is None else function(topic, headers, data)
     # A program that has not imported confluent-kafka needs only the attributes of its context.
@@ -216,12 +194,9 @@ def _with_headers(recognized: Recognized, argument: str, *, is_key: bool) -> Cal
     context = _SerializationContext if confluent is None else confluent.SerializationContext
     field = _field(is_key) if confluent is None else confluent.MessageField(_field(is_key))
     uses_registry = _uses_confluent_registry(function)
-    caller = None if hint is None else FallbackCaller(function, hint, argument)
 
     def call_with_context(topic: str, data: Any, headers: list[Header]) -> Any:
         try:
-            if caller is not None:
-                return caller.call(topic, data, context(topic, field, headers))
             return None if data is None else function(data, context(topic, field, headers))
         except Exception as error:
             if uses_registry and _is_registry_outage(error):

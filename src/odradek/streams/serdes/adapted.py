@@ -9,7 +9,7 @@ from odradek.base.dependency_errors import DependencyUnavailable
 from odradek.base.errors import Misuse
 from odradek.client.producer.core.record_parts import as_bytes
 from odradek.client.serialization import deserializing, serializing
-from odradek.client.serializer_forms import Form, Method, Recognized, called_with, recognize
+from odradek.client.serializer_forms import Form, Method, Recognized, recognize
 from odradek.streams.errors import FatalError, TopologyError
 from odradek.streams.serdes.registry import RegistrySerde
 from odradek.streams.serdes.serde import Serde, SerdeUse
@@ -40,13 +40,7 @@ class AdaptedSerde(Serde[T]):
         return self._decode.form is Form.DATA
 
     def for_clients(self, *, is_key: bool) -> tuple[Any, Any]:
-        """The clients would choose another form for some functions that take only the data."""
-        serializer, deserializer = self._serializer, self._deserializer
-        if self._encode.form is Form.DATA:
-            serializer = called_with(self._encode.function, "data")
-        if self._decode.form is Form.DATA:
-            deserializer = called_with(self._decode.function, "data")
-        return serializer, deserializer
+        return self._serializer, self._deserializer
 
     def encoder(self, use: SerdeUse) -> Callable[[T], bytes]:
         function = self._encode.function
@@ -85,6 +79,6 @@ class _RecordCall:
 
 def _recognize(given: Any, method: Method) -> Recognized:
     try:
-        return recognize(given, method, f"the serde's {method}r", prefers_data=True)
+        return recognize(given, method, f"the serde's {method}r")
     except Misuse as error:
         raise TopologyError(str(error)) from None
