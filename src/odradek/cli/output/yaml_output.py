@@ -14,11 +14,21 @@ from contextlib import contextmanager, redirect_stdout
 from io import TextIOBase
 from typing import Final, TextIO, cast, final
 
-# Strings that are safe without quotes.
-_PLAIN: Final = re.compile(r"[A-Za-z_][\w./@+-]*(?: [\w./@+-]+)*", re.ASCII)
-_OTHER_MEANING: Final = frozenset(("true", "false", "yes", "no", "on", "off", "y", "n", "null"))
-# JSON does not escape these characters, but YAML requires it.
-_UNPRINTABLE: Final = re.compile("[\x7f-\x9f\u2028\u2029\ufeff\ufffe\uffff]")
+import yaml
+
+# Strings that PyYAML would leave unquoted, but that other YAML parsers may read as a number or a boolean.
+_AMBIGUOUS: Final = re.compile(r"[-+]?\.?\d[\d_.]*([eE][-+]?\d+)?|0[oO]\d+|[yYnN]")
+
+
+@final
+class _Dumper(yaml.SafeDumper):
+    def represent_str(self, data: str) -> yaml.ScalarNode:
+        # Only double quotes escape every control code. Between single quotes, U+0085 would be read back as a space.
+        needs_quotes = not data.isprintable() or _AMBIGUOUS.fullmatch(data)
+        return self.represent_scalar("tag:yaml.org,2002:str", data, style='"' if needs_quotes else None)
+
+
+_Dumper.add_representer(str, _Dumper.represent_str)
 
 
 @contextmanager
@@ -68,34 +78,4 @@ class _Translated(TextIOBase):
 
 def item_text(value: object) -> str:
     """Format one list item, including its final newline."""
-    return "\n".join(_item(value)) + "\n"
-
-
-def _item(value: object) -> list[str]:
-    first, *others = _block(value)
-    return [f"- {first}", *(f"  {line}" for line in others)]
-
-
-def _block(value: object) -> list[str]:
-    """Return the YAML lines of a value. A value that fits after a key is a single line."""
-    if isinstance(value, dict) and value:
-        return [line for name, member in value.items() for line in _member(str(name), member)]
-    if isinstance(value, list) and value:
-        if not any(isinstance(member, dict | list) for member in value):
-            return [f"[{', '.join(map(_scalar, value))}]"]
-        return [line for member in value for line in _item(member)]
-    return [_scalar(value)]
-
-
-def _member(name: str, value: object) -> list[str]:
-    lines = _block(value)
-    if isinstance(value, dict | list) and value and not lines[0].startswith("["):
-        return [f"{_scalar(name)}:", *(f"  {line}" for line in lines)]
-    return [f"{_scalar(name)}: {lines[0]}"]
-
-
-def _scalar(value: object) -> str:
-    if isinstance(value, str) and _PLAIN.fullmatch(value) and value.lower() not in _OTHER_MEANING:
-        return value
-    text = json.dumps(value, ensure_ascii=False)
-    return _UNPRINTABLE.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
+    return yaml.dump([value], Dumper=_Dumper, allow_unicode=True, sort_keys=False, width=sys.maxsize)
