@@ -21,7 +21,6 @@ from odradek.connect.plugin.tls import Tls
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Engine
 
-_MYSQL_ACCESS_DENIED: Final = 1045
 _TRANSACTION_SETTINGS: Final = "; ".join(statement.replace("SET ", "SET LOCAL ", 1) for statement in SESSION_SETTINGS)
 
 
@@ -82,13 +81,9 @@ class Connections:
                     return dialect.connect(*positional, **arguments)
 
                 password = options.get("password")
-                if self._address.driver == MYSQL_DRIVER and isinstance(password, str) and not password.isascii():
-                    # MySQL's client sends UTF-8. PyMySQL sends Latin-1, which an account from such a client still needs.
-                    try:
-                        return self._first_that_connects(connect_with, {**options, "password": password.encode()})
-                    except dialect.loaded_dbapi.Error as error:
-                        if error.args[:1] != (_MYSQL_ACCESS_DENIED,) or max(password) > "\xff":
-                            raise
+                if self._address.driver == MYSQL_DRIVER and isinstance(password, str):
+                    # MySQL's client sends UTF-8, whereas PyMySQL would encode a string as Latin-1.
+                    options["password"] = password.encode()
                 return self._first_that_connects(connect_with, options)
 
         connection = connect()
