@@ -13,7 +13,7 @@ from odradek.connect import try_sink
 from odradek.connect.connectors.files import FileSink
 from odradek.connect.converters.choice import converter_for, header_converter_for
 from odradek.connect.converters.converter import Converter
-from odradek.connect.converters.json_text import document_bytes, json_bytes
+from odradek.connect.converters.json_text import document_bytes, json_bytes, payload_bytes
 from odradek.connect.data import logical_types as logical
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.schema import (
@@ -121,6 +121,28 @@ def test_json_converter_warns_once_for_each_topic_when_it_rounds(has_envelope, n
         assert (found, str(found[0]["prices"][0])) == ((json.loads(text), None), str(json.loads(text)["prices"][0]))
         counts.append(caplog.text.count("JsonConverter rounds it to a double"))
     assert counts == [0, 1, 1, 2]
+
+
+def test_document_has_null_for_nan_and_keeps_its_other_values():
+    document = {
+        "a": [float("nan"), (float("-inf"),)],
+        1: 2**70,
+        "at": datetime(2026, 1, 31, tzinfo=UTC),
+        "price": Decimal("0.1000000000000000000001"),
+    }
+
+    expected = b'{"a":[null,[null]],"1":%d,"at":"2026-01-31T00:00:00.000Z","price":0.1000000000000000000001}' % 2**70
+    assert document_bytes(document) == expected
+
+
+def test_payload_has_the_same_bytes_with_the_fast_encoder():
+    class Name(str):
+        __slots__ = ()
+
+    for payload in ({"text": "".join(map(chr, range(0x2100))) + "😀", "numbers": [-(2**63), True, None]}, [Name("a")]):
+        assert payload_bytes(payload) == json_bytes(payload)
+    with pytest.raises(DataError, match="unpaired surrogate"):
+        payload_bytes("\ud83d")
 
 
 def test_long_decimals_of_the_default_converter_keep_their_digits_in_json(tmp_path) -> None:

@@ -14,7 +14,7 @@ from odradek.base import long_numbers
 from odradek.base.cache_eviction import make_room
 from odradek.connect.converters.json_payload import Change, PayloadRules, reader_of, writer_of
 from odradek.connect.converters.json_schema_text import schema_as_json, schema_in, with_defaults
-from odradek.connect.converters.json_text import document_bytes, json_bytes, parsed_json, with_quoted_floats
+from odradek.connect.converters.json_text import json_bytes, parsed_json, payload_bytes, with_quoted_floats
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import DECIMAL_NAME
 from odradek.connect.data.nulls import REPLACE_NULL_DOC
@@ -198,7 +198,7 @@ class JsonConverter:
             # The fast encoder gives the same bytes, except for the exponents of floats.
             has_floats = _has_floats(schema) or (self._rules.has_numeric_decimals and _has_decimals(schema))
             prefix = b'{"schema":' + json_bytes(content) + b"," + _PAYLOAD
-            found = _Writer(schema, prefix, writer_of(schema, self._rules), json_bytes if has_floats else document_bytes)
+            found = _Writer(schema, prefix, writer_of(schema, self._rules), json_bytes if has_floats else payload_bytes)
             make_room(self._written, self._settings.schemas_cache_size)
             self._written[schema] = found
         return found

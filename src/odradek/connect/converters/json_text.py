@@ -15,20 +15,15 @@ from decimal import Decimal
 from typing import Any, Final
 from uuid import UUID, uuid4
 
+import msgspec
+
 from odradek.base import long_numbers
 from odradek.connect.data.errors import DataError
 from odradek.serde.losses import report_loss
 from odradek.values.text import base64_text, iso_text, plain
 
-try:
-    import orjson
-except ImportError:
-    # orjson is ten times as fast, but optional.
-    orjson = None  # type: ignore[assignment]
-
 # Marks decimals that a float cannot hold. The marker is random in each process, so user data cannot contain it.
 _MARK: Final = f"decimal {uuid4()} "
-_MARK_BYTES: Final = _MARK.encode()
 _MARKED: Final = re.compile(f'"{_MARK}([^"]*)"')
 _NOT_DIGITS: Final = bytes(code for code in range(256) if code not in b"0123456789")
 
@@ -72,16 +67,13 @@ def _foreign(value: Any) -> object:
             return plain(value)
         case Decimal():
             return number_of(value)
-        case long_numbers.LongNumber():
-            return f"{_MARK}{value}"
-        case float():
-            return float(value)  # orjson rejects subclasses
         case set() | frozenset():
             return list(value)
     raise TypeError(f"{type(value).__name__} cannot be represented in JSON")
 
 
 _ENCODER: Final = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_foreign)
+_PAYLOAD_ENCODER: Final = msgspec.json.Encoder(decimal_format="number")
 
 
 def _encoded(encode: Callable[[object], str], value: object) -> str:
@@ -114,16 +106,30 @@ def json_bytes(value: object) -> bytes:
 
 
 def document_bytes(value: object) -> bytes:
-    """Like `json_bytes`, but much faster if orjson is installed, in which case NaN and infinity become null."""
-    if orjson is not None:
-        try:
-            written: bytes = orjson.dumps(value, default=_foreign, option=orjson.OPT_PASSTHROUGH_DATETIME)
-        except TypeError:
-            pass  # non-string keys, or integers beyond 64 bits
-        else:
-            # The result has kilobytes of spare capacity, which a producer would hold until the record is delivered.
-            return bytes(memoryview(written)) if written.find(_MARK_BYTES) < 0 else with_decimals(written.decode()).encode()
-    return json_bytes(value)
+    """Like `json_bytes`, but NaN and infinity become null."""
+    try:
+        return json_bytes(value)
+    except DataError as error:
+        if not isinstance(error.__cause__, ValueError):
+            raise
+        return json_bytes(_with_null_floats(value))
+
+
+def _with_null_floats(value: object) -> object:
+    if isinstance(value, dict):
+        return {name: _with_null_floats(item) for name, item in value.items()}
+    if isinstance(value, list | tuple | set | frozenset):
+        return [_with_null_floats(item) for item in value]
+    return None if isinstance(value, float) and not math.isfinite(value) else value
+
+
+def payload_bytes(payload: object) -> bytes:
+    """Like `json_bytes`, but several times as fast. A schema's writer must have left only JSON's types in the payload, and no floats."""
+    try:
+        return _PAYLOAD_ENCODER.encode(payload)
+    except TypeError, UnicodeEncodeError, RecursionError:
+        # msgspec rejects subclasses of str. For anything else, this reports the error.
+        return json_bytes(payload)
 
 
 def parsed_json(data: bytes, *, has_decimals: bool = False, keeps_digits: bool = False) -> Any:
@@ -144,8 +150,8 @@ def parsed_json(data: bytes, *, has_decimals: bool = False, keeps_digits: bool =
 def _has_same_digits(value: object, data: bytes) -> bool:
     """Most long numbers are printed doubles, which lose nothing. This recognizes them much faster than a check of each number."""
     try:
-        return orjson is not None and orjson.dumps(value).translate(None, _NOT_DIGITS) == data.translate(None, _NOT_DIGITS)
-    except TypeError:
+        return msgspec.json.encode(value).translate(None, _NOT_DIGITS) == data.translate(None, _NOT_DIGITS)
+    except UnicodeEncodeError:
         return False
 
 
