@@ -79,7 +79,7 @@ def test_scalars_stay_as_typed(tmp_path, text):
     assert read_folder(tmp_path, {}).connectors[text].config["connector.class"] == text
 
 
-@pytest.mark.parametrize(("mark", "encoding"), [(codecs.BOM_UTF8, "utf-8"), (codecs.BOM_UTF16_LE, "utf-16-le"), (b"", "latin-1")])
+@pytest.mark.parametrize(("mark", "encoding"), [(codecs.BOM_UTF8, "utf-8"), (b"", "utf-8")])
 @pytest.mark.parametrize("newline", ["\r\n", "\r"])
 def test_encodings_and_line_endings(tmp_path, mark, encoding, newline):
     (tmp_path / "USERS.YML").write_bytes(

@@ -55,7 +55,7 @@ def test_what_is_named_most_closely_is_asked(configuration: Path) -> None:
 def test_passwords_are_never_printed(
     configuration: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr("sys.stdin", io.StringIO(f"{SECRET}\n"))
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(f"{SECRET}\r\n".encode("utf-8-sig"))))
     file = tmp_path / "client.properties"
     file.write_text(f"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=me\nssl.key.password={SECRET}\n")
 

@@ -55,7 +55,7 @@ def _files(tmp_path, monkeypatch):
     key, certificate = new_authority(now := datetime.datetime.now(datetime.UTC))
     (tmp_path / "ca.pem").write_text(certificate)
     (tmp_path / "node.pem").write_text("".join(issued((key + certificate).encode(), ["127.0.0.1"], now)))
-    (tmp_path / "password").write_text("pä:ss\r\n", "utf-16")
+    (tmp_path / "password").write_text("pä:ss\r\n", "utf-8-sig")
     (tmp_path / "token").write_text("a.b.c\r\n", "utf-8-sig")
 
 

@@ -36,13 +36,12 @@ PRODUCTION = {
     [
         CLEAN.encode(),
         codecs.BOM_UTF8 + CLEAN.encode(),
-        codecs.BOM_UTF16_LE + CLEAN.encode("utf-16-le"),
         CLEAN.replace("\n", "\r\n").encode(),
         CLEAN.replace("\n", "  \n\n \t\n").encode(),
         CLEAN.replace(" = ", ":").replace("[production]", "  [ Production ]").replace("security.protocol", "Security.Protocol").encode(),
         CLEAN.replace("current = production", 'current = "PRODUCTION"').encode(),
     ],
-    ids=["clean", "mark", "utf-16", "windows", "blanks", "colons and case", "quotes"],
+    ids=["clean", "mark", "windows", "blanks", "colons and case", "quotes"],
 )
 def test_file_is_read_like_a_clean_one_when_an_editor_has_saved_it(data: bytes, tmp_path: Path) -> None:
     path = tmp_path / "contexts.properties"

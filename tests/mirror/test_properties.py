@@ -80,7 +80,7 @@ def test_a_wrong_file_says_what_is_wrong(changes: dict[str, str], reason: str) -
 
 def test_commands_say_what_is_missing(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     file = tmp_path / "mm2.properties"
-    file.write_text("".join(f"{name}={value}\r\n" for name, value in FILE.items()), encoding="utf-16")
+    file.write_text("".join(f"{name}={value}\r\n" for name, value in FILE.items()), encoding="utf-8-sig")
 
     assert main(["mirror", "run"]) == 2
     assert main(["mirror", "run", "--from", "east"]) == 2

@@ -38,14 +38,20 @@ def outcome(response, *names):
         f"\ufeff\r\n{EXACT}\r\n\r\n \r\n{{}}\r\n",
         f"{EXACT}{{}}",
         f"[\n {EXACT},\n {{\n }}\n]",
-        f"{EXACT}\r\n{{}}".encode("utf-16"),
     ],
-    ids=["ndjson", "bom-crlf-blank", "curl-d", "array", "utf-16"],
+    ids=["ndjson", "bom-crlf-blank", "curl-d", "array"],
 )
 def test_plain_json_is_stored_exactly(proxy, topic, body):
     response = proxy.post(f"/topics/{topic}", content=body, headers={"content-type": "application/x-www-form-urlencoded"})
     assert [one["offset"] for one in response.json()["offsets"]] == [0, 1]
     assert values(topic) == [EXACT.encode(), b"{}"]
+
+
+@pytest.mark.parametrize(("encoding", "line"), [("cp1252", 2), ("utf-16", 1), ("utf-16-le", 1)])
+def test_body_in_another_encoding_is_rejected_with_its_line(proxy, topic, encoding, line):
+    response = proxy.post(f"/topics/{topic}", content='{}\n"5 €"'.encode(encoding))
+    assert response.status_code == 400
+    assert f"line {line} of the body is not valid UTF-8" in response.text
 
 
 def test_null_in_an_array_of_objects_is_a_tombstone(proxy, topic):

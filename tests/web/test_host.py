@@ -116,7 +116,7 @@ def test_removed_user_loses_access_without_a_restart(tmp_path):
 
             streaming = await access.authenticate("Bearer leaver", "")
             assert [await status("leaver"), await status("joiner")] == [200, 401]
-            settings.users.write_text(json.dumps(users(joiner=("Read", ".*"))), encoding="utf-16")
+            settings.users.write_text(json.dumps(users(joiner=("Read", ".*"))), encoding="utf-8-sig")
             await until(lambda: status("joiner"), accept=lambda found: found == 200)
             assert await status("leaver") == 401
             with pytest.raises(HttpRefusal, match="removed"):

@@ -4,11 +4,12 @@ A line is `key=value`, `key:value` or `key value`, and `#` and `!` start comment
 it starts an escape: `\\t \\n \\f \\r`, `\\uXXXX` for one UTF-16 code unit, or any other character literally. If a key is repeated, the last
 value wins.
 
-`parse_properties` takes text; `properties_file` detects a file's encoding. `format_properties` writes only ASCII.
+`parse_properties` takes text; `properties_file` decodes a file. `format_properties` writes only ASCII.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping
 
 from odradek.base.quick_tuple import NamedTuple
@@ -17,6 +18,8 @@ _WHITE = " \t\f"
 _ESCAPED = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
 _ESCAPE_OF = {"\t": "\\t", "\n": "\\n", "\r": "\\r", "\f": "\\f", "\\": "\\\\", "=": "\\=", ":": "\\:", "#": "\\#", "!": "\\!"}
 _LONE_SURROGATES = "surrogatepass"
+# What the error handler `surrogateescape` makes of a byte that is not UTF-8.
+_UNDECODED_BYTE = re.compile(r"[\udc80-\udcff]")
 
 
 class Entry(NamedTuple):
@@ -31,7 +34,7 @@ def parse_properties(text: str) -> dict[str, str]:
     """Return the keys and values of `text` in file order.
 
     Raises:
-        ValueError: a `\\u` is not followed by four hexadecimal digits. The message gives the line.
+        ValueError: a `\\u` is not followed by four hexadecimal digits, or an entry has an undecoded byte. The message gives the line.
     """
     return {entry.key: entry.value for entry in parse_entries(text)}
 
@@ -61,6 +64,8 @@ def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
             if not stripped or stripped[0] in "#!":
                 continue
             first_number = number
+        if _UNDECODED_BYTE.search(stripped):
+            raise ValueError(f"line {number} is not UTF-8 text; save the file as UTF-8, or write the character as \\uXXXX")
         backslashes = len(stripped) - len(stripped.rstrip("\\"))
         is_continued = backslashes % 2 == 1
         pending += stripped[:-1] if is_continued else stripped

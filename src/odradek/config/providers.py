@@ -15,8 +15,8 @@ from typing import Final
 from odradek.base.errors import SettingError
 from odradek.base.java.regex import compile_pattern
 from odradek.base.secret_sources import SecretSources
-from odradek.config.properties import parse_properties
-from odradek.config.properties_file import decoded_text
+from odradek.base.utf8 import decoded_text
+from odradek.config.properties_file import parse_properties_file
 
 SETTING: Final = "config.providers"
 # `${provider:path:key}`, or `${provider:key}`.
@@ -45,14 +45,14 @@ def create_provider(name: str, properties: Mapping[str, str], sources: SecretSou
     except re.error as error:
         raise SettingError(f"{prefix}param.allowlist.pattern is not a valid regular expression: {error}") from error
 
-    def text_of(path: str) -> str:
+    def content_of(path: str) -> bytes:
         if allowed and not f"{sources.real_path(path)}/".startswith(tuple(allowed)):
             raise SettingError(f"{path} is not under {prefix}param.allowed.paths")
-        return decoded_text(sources.read(path))[0]
+        return sources.read(path)
 
     def from_file(path: str, key: str) -> str:
         try:
-            values = parse_properties(text_of(path))
+            values = parse_properties_file(path, content_of(path)).properties
         except (OSError, ValueError) as error:
             raise _unreadable(path, error) from error
         if key not in values:
@@ -65,7 +65,7 @@ def create_provider(name: str, properties: Mapping[str, str], sources: SecretSou
             raise SettingError(f"{key} is not a file name in {path}")
         try:
             # Editors and `echo` append a line break, which is not part of the password.
-            return text_of(file).rstrip("\r\n")
+            return decoded_text(content_of(file)).rstrip("\r\n")
         except (OSError, ValueError) as error:
             raise _unreadable(file, error) from error
 

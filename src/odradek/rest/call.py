@@ -12,7 +12,7 @@ import msgspec
 from starlette.requests import ClientDisconnect
 from starlette.types import Receive, Scope, Send
 
-from odradek.base.byte_order_mark import ENCODING_BY_MARK
+from odradek.base.utf8 import NotUtf8, decoded_text
 from odradek.rest.access import ProxyUser
 from odradek.rest.callers import Caller, Callers
 from odradek.rest.errors import NOT_AUTHENTICATED, RestError
@@ -147,14 +147,10 @@ class Call:
 
 
 def as_utf8(data: bytes) -> bytes:
-    if data.isascii():
-        return data
-    mark, encoding = next((one for one in ENCODING_BY_MARK if data.startswith(one[0])), (b"", "utf-8"))
     try:
-        return data[len(mark) :].decode(encoding).encode()
-    except UnicodeDecodeError as error:
-        line = data.count(b"\n", 0, error.start) + 1
-        raise RestError(400, f"line {line} of the body is not valid {encoding.upper()}") from None
+        return decoded_text(data).encode()
+    except NotUtf8 as error:
+        raise RestError(400, f"line {error.line} of the body is not valid UTF-8; send it as UTF-8") from None
 
 
 def parse(data: bytes, kind: type[T]) -> T:

@@ -22,6 +22,7 @@ from typing import Final, final
 from odradek.base.errors import StartRefused
 from odradek.base.json_value import JsonObject
 from odradek.base.quick_dataclass import dataclass
+from odradek.base.utf8 import decoded_text
 
 PBKDF2_ROUNDS: Final = 5_000
 ALGORITHMS: Final = ("scrypt", "sha1", "sha256", "sha512")
@@ -105,7 +106,7 @@ class UserFile:
     def parse(cls, content: bytes, path: Path, *, has_resources: bool = False) -> UserFile:
         """Raises StartRefused if the content is invalid."""
         try:
-            data = json.loads(content)
+            data = json.loads(decoded_text(content))
         except (ValueError, RecursionError) as error:
             raise StartRefused(f"the users file {path} cannot be read: {error}") from error
         if not isinstance(data, dict):

@@ -38,7 +38,7 @@ def plan_in(tmp_path: Path, data: bytes | str, groups: list[str] | None = None) 
         "orders,0.0,3.0\norders,0,3\npay-ments,11.0,1234567.0\n",
     ],
 )
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-32"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_plan_is_read_however_it_was_saved(tmp_path: Path, text: str, encoding: str) -> None:
     assert plan_in(tmp_path, text.encode(encoding)) == PLAN
 
@@ -54,7 +54,8 @@ def test_plan_is_read_however_it_was_saved(tmp_path: Path, text: str, encoding: 
         ("Thema,Partition,Versatz\norders,0,3\n", "line 1 has neither an offset nor column headings: 'Thema,"),
         ("topic,partition,offset,new_offset\norders,0,3,4\n", "line 1 has neither an offset nor column headings"),
         ("orders,0,3\n\x1b[31morders,1,3\n", r"line 2 is not topic,partition,offset: '\x1b[31morders,1,3'"),
-        (b"orders,0,3\nB\xfcro,orders,0,3\n", "line 2 is not text in UTF-8"),
+        (b"orders,0,3\nB\xfcro,orders,0,3\n", "line 2 is not UTF-8 text"),
+        ("orders,0,3\n".encode("utf-16"), "line 1 is not UTF-8 text"),
     ],
 )
 def test_ambiguous_line_of_a_plan_is_refused_with_line_and_value(tmp_path: Path, text: str | bytes, complaint: str) -> None:

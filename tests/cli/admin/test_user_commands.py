@@ -38,7 +38,7 @@ def typed(monkeypatch: pytest.MonkeyPatch, *passwords: str, then: str = "") -> N
 
 def test_user_is_created_changed_listed_and_deleted(shell: Shell, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     secret = tmp_path / "secret"
-    secret.write_text(f"{SECRET}\r\n", encoding="utf-16")
+    secret.write_text(f"{SECRET}\r\n", encoding="utf-8-sig")
     both = [{"user": "alice", "mechanism": f"SCRAM-SHA-{size}", "iterations": 4096} for size in (256, 512)]
 
     created = shell("user", "create", "alice", "--password-file", str(secret), "-o", "json")
@@ -63,7 +63,7 @@ def test_user_is_created_changed_listed_and_deleted(shell: Shell, tmp_path: Path
     [
         (b"", "is empty"),
         (b"one\ntwo\n", "has 2 lines; a password must be a single line"),
-        (b"a\0b", "line 1 has a zero byte"),
+        (b"a\0b", "line 1 is not UTF-8 text"),
         (b"x" * 5000, "is larger than 4096 bytes"),
     ],
 )

@@ -27,8 +27,7 @@ def test_proposed_plan_is_carried_out_when_it_is_executed(tmp_path: Path, capsys
             return capsys.readouterr().out
 
         proposed = script("--generate", "--topics-to-move-json-file", str(topics), "--broker-list", "2").splitlines()[-1]
-        # PowerShell's `>` writes UTF-16.
-        plan.write_text(proposed, encoding="utf-16")
+        plan.write_text(proposed, encoding="utf-8-sig")
         begun = script("--execute", "--reassignment-json-file", str(plan), "--throttle", "1000000").splitlines()[-1]
         is_done = cluster.wait_until(lambda: script("--verify", "--reassignment-json-file", str(plan)).count("is completed.") == 2)
 

@@ -164,7 +164,7 @@ def test_properties_file_that_is_not_text_is_named(tmp_path: Path) -> None:
     file = tmp_path / "binary"
     file.write_bytes(b"a=b\n\0\0")
 
-    with pytest.raises(CommandFailed, match="line 2 has a zero byte"):
+    with pytest.raises(CommandFailed, match="line 2 is not UTF-8 text"):
         read_properties_file(file)
 
 

@@ -73,7 +73,7 @@ def small_windows(monkeypatch):
 
 @pytest.mark.usefixtures("small_windows")
 @pytest.mark.parametrize("indent", [None, 1])
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_values_are_the_same_wherever_chunks_end(indent, encoding):
     objects = [{"n": -1.5e-7 * n, "text": "ü😀\n" * n, "flags": [True, False, None]} for n in range(30)]
     values = [*objects, *(1.25e30 * n for n in range(20))]

@@ -48,7 +48,7 @@ def test_diff_for_programs_has_each_reason(tmp_path: Path, capsys: pytest.Captur
     assert [(one["change"], one["path"]) for one in found["changes"]] == [("removed", "/fields/number"), ("added", "/fields/total")]
 
 
-@pytest.mark.parametrize(("mark", "encoding"), [(codecs.BOM_UTF8, "utf-8"), (codecs.BOM_UTF16_LE, "utf-16-le"), (b"", "utf-8")])
+@pytest.mark.parametrize(("mark", "encoding"), [(codecs.BOM_UTF8, "utf-8"), (b"", "utf-8")])
 def test_file_is_read_as_editors_save_it(mark: bytes, encoding: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     clean, saved_otherwise = saved(tmp_path / "clean.avsc", ORDER), tmp_path / "ORDER.AVSC"
     saved_otherwise.write_bytes(mark + (json.dumps(ORDER, indent=2).replace("\n", "\r\n") + "\r\n\r\n").encode(encoding))
@@ -62,7 +62,7 @@ def test_utf_16_without_a_mark_is_named(tmp_path: Path, capsys: pytest.CaptureFi
     path.write_bytes(json.dumps(ORDER).encode("utf-16-le"))
 
     assert main(["schema", "diff", str(path), str(path)]) == ExitCode.REFUSED
-    assert "UTF-16 without a byte-order mark; save it as UTF-8" in capsys.readouterr().err
+    assert "line 1 is not UTF-8 text; save the file as UTF-8" in capsys.readouterr().err
 
 
 def test_diff_with_a_subject_compares_versions_and_files(registry: Registry, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

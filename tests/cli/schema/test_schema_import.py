@@ -72,7 +72,7 @@ def test_other_registry_has_the_same_ids_when_it_imported_an_export(
     assert first("export", str(path), "--form", form) == ExitCode.DONE
     if form != "apicurio":
         # As an editor on Windows saves it.
-        path.write_bytes(path.read_text(encoding="utf-8").replace("\n", "\r\n").encode("utf-16"))
+        path.write_bytes(path.read_text(encoding="utf-8").replace("\n", "\r\n").encode("utf-8-sig"))
     assert second("import", str(path), "--dry-run") == ExitCode.DONE
     assert everything(second) == []
     assert second("import", str(path), "--yes") == ExitCode.DONE

@@ -6,12 +6,13 @@ import gzip
 import io
 import json
 import random
+import zipfile
 
 import pytest
 
 from odradek.base.errors import InvalidInput
 from odradek.toolkit.files import record_input
-from odradek.toolkit.files.record_input import CSV, JSON, LINES, RAW, field_of, format_of, line_blocks, records_in
+from odradek.toolkit.files.record_input import CSV, JSON, LINES, RAW, RAW_LINES, RECORDS, field_of, format_of, line_blocks, records_in
 
 TABLE = 'id,name\n007,"Müller, K."\n8,\n'
 ROWS = [{"id": "007", "name": "Müller, K."}, {"id": "8", "name": ""}]
@@ -22,7 +23,7 @@ def read(data: bytes, format_: str, delimiter: bytes | None = None) -> list[byte
 
 
 @pytest.mark.parametrize("ending", ["\n", "\r\n"])
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 @pytest.mark.parametrize("delimiter", [",", ";", "\t"])
 def test_table_is_read_as_spreadsheets_save_it(delimiter: str, encoding: str, ending: str) -> None:
     saved = TABLE.replace('"Müller, K."', "\0").replace(",", delimiter).replace("\0", '"Müller, K."')
@@ -49,7 +50,7 @@ def test_table_is_the_same_with_what_programs_put_around_it(saved: bytes) -> Non
 def test_cell_may_be_long_and_have_any_separator_of_unicode() -> None:
     cell = "a\x0cb\u2028c" + "x" * 200_000
 
-    (row,) = read(f"text\n{cell}\n".encode("utf-16"), CSV)
+    (row,) = read(f"text\n{cell}\n".encode(), CSV)
 
     assert json.loads(row or b"") == {"text": cell}
 
@@ -87,9 +88,9 @@ def test_lists_in_lines_are_records_of_their_own() -> None:
         (b'a,b\n1,"2\n3,4\n', CSV, r"line 3: is not valid CSV: unexpected end of data"),
         (b"", CSV, "has no table"),
         (b"a\nM\xfcller\n", CSV, r"line 2: is not UTF-8 text"),
-        (b"\xff\xfea", LINES, "is not UTF-16.* text"),
-        (gzip.compress(b"one\n", mtime=0)[:-1], LINES, "cannot be decompressed"),
-        (b"PK\x03\x04...", CSV, "is a ZIP file or a workbook"),
+        (b"a\rb\rM\x9fller\r", CSV, r"line 3: is not UTF-8 text"),
+        (b"one\n5 \x80\n", LINES, r"line 2: is not UTF-8 text"),
+        (b"one\n\xe2\x82", LINES, r"line 2: is not UTF-8 text"),
     ],
 )
 def test_file_that_cannot_be_read_names_the_line_and_what_is_wrong(data: bytes, format_: str, sentence: str) -> None:
@@ -97,9 +98,39 @@ def test_file_that_cannot_be_read_names_the_line_and_what_is_wrong(data: bytes, 
         read(data, format_)
 
 
+def workbook():
+    data = io.BytesIO()
+    with zipfile.ZipFile(data, "w") as archive:
+        archive.writestr(zipfile.ZipInfo("sheet.xml"), TABLE)
+    return data.getvalue()
+
+
+@pytest.mark.parametrize("format_", [LINES, CSV, JSON, RECORDS])
+@pytest.mark.parametrize(
+    "data",
+    [TABLE.encode("utf-16"), TABLE.encode("utf-16-be"), gzip.compress(TABLE.encode(), mtime=0), workbook()],
+    ids=["UTF-16", "UTF-16 without a mark", "gzip", "ZIP"],
+)
+def test_file_that_is_not_utf_8_yields_no_record(data, format_):
+    with pytest.raises(InvalidInput, match="file, line 1: is not UTF-8 text") as raised:
+        next(records_in(io.BytesIO(data), "file", format_))
+    assert "needs its extension" in raised.value.remedy
+
+
+@pytest.mark.parametrize("block_bytes", [1, 2, 5, 1_000])
+def test_text_and_line_numbers_are_the_same_wherever_blocks_end(monkeypatch, block_bytes):
+    monkeypatch.setattr(record_input, "BLOCK_BYTES", block_bytes)
+    data = "5 €\n\ufeff😀\n".encode("utf-8-sig")
+
+    assert read(data, LINES) == ["5 €".encode(), "\ufeff😀".encode()]
+    with pytest.raises(InvalidInput, match="line 3: is not UTF-8 text"):
+        read(data + b"5 \x80\n", LINES)
+
+
 def test_lines_are_records_and_blank_ones_are_not() -> None:
     assert read(b"one\r\n\r\ntwo \r\nthree", LINES) == [b"one", b"two ", b"three"]
-    assert read(b"\xef\xbb\xbfone\n\xff\n", LINES) == [b"one", b"\xff"]
+    assert read(b"\xef\xbb\xbfone\n", LINES) == [b"one"]
+    assert read(b"one\n\xff\0\n", RAW_LINES) == [b"one", b"\xff\0"]
     assert read(b"one\ntwo\n", RAW) == [b"one\ntwo\n"]
     assert read(b"", LINES) == []
 
@@ -139,7 +170,7 @@ def test_long_lines_are_found_one_by_one_as_all_at_once(monkeypatch: pytest.Monk
 
     def found(long_line_bytes: int, *, is_blank_kept: bool) -> list[bytes]:
         monkeypatch.setattr(record_input, "LONG_LINE_BYTES", long_line_bytes)
-        return [line for lines in line_blocks(io.BytesIO(text), "file", is_blank_kept=is_blank_kept) for line in lines]
+        return [line for lines in line_blocks(io.BytesIO(text), "file", is_blank_kept=is_blank_kept, is_text=False) for line in lines]
 
     always, never = 0, 1 << 30
     whole = text.split(b"\n")

@@ -96,6 +96,10 @@ def test_compressed_file_is_read_to_its_end_or_rejected(suffix):
     assert [one.fields["b"] for one in records_in(io.BytesIO(data), name, format_of(name))] == ["2", "4"]
     with pytest.raises(InvalidInput, match="cannot be decompressed"):
         list(records_in(io.BytesIO(data[:-3]), name, CSV))
+    with pytest.raises(InvalidInput, match="cannot be decompressed"):
+        list(records_in(io.BytesIO(b"a,b\n1,2\n"), name, CSV))
+    with pytest.raises(InvalidInput, match="line 1: is not UTF-8 text"):
+        next(records_in(io.BytesIO(data), "rows", LINES))
 
 
 @pytest.mark.parametrize("suffix", ["gz", "zst"])
@@ -103,7 +107,7 @@ def test_compressed_file_is_not_held_in_memory(suffix):
     data = COMPRESSORS[suffix](b"x" * (2**18 - 1) + b"\n") * 256
     tracemalloc.start()
     try:
-        assert sum(1 for _ in records_in(io.BytesIO(data), "f", LINES)) == 256
+        assert sum(1 for _ in records_in(io.BytesIO(data), f"f.{suffix}", LINES)) == 256
         assert tracemalloc.get_traced_memory()[1] < 32 << 20
     finally:
         tracemalloc.stop()

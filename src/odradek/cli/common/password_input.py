@@ -11,9 +11,9 @@ import sys
 from pathlib import Path
 from typing import Final
 
+from odradek.base.utf8 import decoded_text
 from odradek.cli.common.cluster_command import interruptible
 from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.config.properties_file import decoded_text
 
 PASSWORD_BYTES_MAX: Final = 4096
 
@@ -46,14 +46,14 @@ def given_password(options: argparse.Namespace, whose: str, *, is_new: bool = Tr
             help_line="add --password-file FILE or --password-stdin",
             code=ExitCode.WRONG_USAGE,
         )
-    return _only_line(sys.stdin.buffer.read(PASSWORD_BYTES_MAX + 1), "standard input")
+    return only_line(sys.stdin.buffer.read(PASSWORD_BYTES_MAX + 1), "standard input")
 
 
 def password_in_file(path: Path) -> str:
     """Raises CommandFailed unless the file has a single line."""
     try:
         with path.open("rb") as file:
-            return _only_line(file.read(PASSWORD_BYTES_MAX + 1), str(path))
+            return only_line(file.read(PASSWORD_BYTES_MAX + 1), str(path))
     except OSError as error:
         raise CommandFailed(f"{path} cannot be read: {(error.strerror or str(error)).lower()}") from error
 
@@ -68,11 +68,12 @@ def _typed(whose: str, *, is_new: bool) -> str:
     return password
 
 
-def _only_line(data: bytes, name: str) -> str:
+def only_line(data: bytes, name: str) -> str:
+    """The password in `data`, which was read from `name`. Raises CommandFailed."""
     if len(data) > PASSWORD_BYTES_MAX:
         raise CommandFailed(f"{name} is larger than {PASSWORD_BYTES_MAX} bytes, too large for a password")
     try:
-        lines = decoded_text(data)[0].rstrip("\r\n").splitlines()
+        lines = decoded_text(data).rstrip("\r\n").splitlines()
     except ValueError as error:
         raise CommandFailed(f"cannot read a password from {name}: {error}") from error
     if len(lines) != 1 or not lines[0]:

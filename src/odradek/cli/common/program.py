@@ -63,12 +63,12 @@ def load_program(options: argparse.Namespace, kind: type[P], context_settings: C
 
     `context_settings` are the names of the settings that the program takes from a context.
     """
-    from odradek.config.properties import parse_properties
+    from odradek.config.properties_file import parse_properties_file
 
     app = _imported(options.application, kind)
     if options.config is not None:
         try:
-            app.settings.update(parse_properties(options.config.read_text(encoding="utf-8")))
+            app.settings.update(parse_properties_file(str(options.config), options.config.read_bytes()).properties)
         except ValueError as error:
             raise CommandFailed(f"{options.config} cannot be read: {error}") from error
     if hasattr(options, "bootstrap"):

@@ -7,13 +7,15 @@ stem: `orders.json` defines the connector `orders`.
 from __future__ import annotations
 
 import json
+from codecs import BOM_UTF8
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, final
 
+from odradek.base.utf8 import NotUtf8, decoded_text
 from odradek.cli.problems import CommandFailed
-from odradek.config.properties import parse_properties
-from odradek.toolkit.files.text_file import read_text
+from odradek.config.properties_file import parse_properties_file
+from odradek.toolkit.files.text_file import read_bytes
 
 FILE_BYTES_MAX: Final = 4 << 20
 NAME: Final = "name"
@@ -39,10 +41,12 @@ class ConnectorFile:
 
 def read_connector_file(path: Path) -> ConnectorFile:
     """Raises CommandFailed if the file is unreadable or is not a connector configuration."""
-    text = read_configuration(path)
+    data = read_bytes(path, FILE_BYTES_MAX, "configuration")
+    is_json = path.suffix.lower() == ".json" or data.removeprefix(BOM_UTF8).lstrip().startswith((b"{", b"["))
     try:
-        is_json = path.suffix.lower() == ".json" or text.lstrip().startswith(("{", "["))
-        read: object = json.loads(text) if is_json else parse_properties(text)
+        read: object = json.loads(decoded_text(data)) if is_json else _properties(path, data)
+    except NotUtf8 as error:
+        raise CommandFailed(f"{path} cannot be read: {error}") from error
     except (ValueError, RecursionError) as error:
         raise CommandFailed(f"{path} is neither JSON nor properties: {error}") from error
     if not isinstance(read, dict):
@@ -59,9 +63,16 @@ def read_connector_file(path: Path) -> ConnectorFile:
     return ConnectorFile(str(name or path.stem), settings)
 
 
-def read_configuration(path: Path) -> str:
-    """Read a configuration file as text. Raises CommandFailed if it is unreadable."""
-    return read_text(path, FILE_BYTES_MAX, "configuration")
+def read_configuration(path: Path) -> dict[str, str]:
+    """Read the properties file of a worker or a mirror. Raises ExplainedError if it is unreadable."""
+    return _properties(path, read_bytes(path, FILE_BYTES_MAX, "configuration"))
+
+
+def _properties(path: Path, data: bytes) -> dict[str, str]:
+    try:
+        return dict(parse_properties_file(str(path), data).properties)
+    except ValueError as error:
+        raise CommandFailed(f"{path} cannot be read: {error}") from error
 
 
 def _text(value: object) -> str:

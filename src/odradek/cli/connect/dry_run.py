@@ -12,7 +12,6 @@ from odradek.cli.common.cluster_registry import PREFIX, URL, registry_settings
 from odradek.cli.connect.connector_file import CLASS, read_configuration, read_connector_file
 from odradek.cli.output.report import Report, add_output_argument, listing
 from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.config.properties import parse_properties
 from odradek.connect.config_providers import ConfigProviders
 from odradek.connect.core.configs import Config
 from odradek.connect.dry_run import DROPPED, preview_rows
@@ -35,7 +34,7 @@ def run(options: argparse.Namespace) -> int:
     file = read_connector_file(options.file)
     if options.records < 1:
         raise CommandFailed(f"--records {options.records}: at least one record is required", code=ExitCode.WRONG_USAGE)
-    worker = {} if options.config is None else parse_properties(read_configuration(options.config))
+    worker = {} if options.config is None else read_configuration(options.config)
     worker = {**worker, "bootstrap.servers": options.bootstrap, **options.client_settings}
     if URL not in worker or URL in options.client_settings:
         # Converters use the context's registry as they would use the worker's.

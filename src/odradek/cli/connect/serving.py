@@ -20,7 +20,6 @@ from odradek.cli.connect.dependencies import dependencies_of
 from odradek.cli.connect.listener import listener_of
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.config.client.context_settings import is_of_registry
-from odradek.config.properties import parse_properties
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.config_providers import ConfigProviders
 from odradek.connect.core.worker_settings import WorkerSettings
@@ -80,12 +79,7 @@ def run_worker(options: argparse.Namespace, on_serving: Callable[[str], None] | 
 
 def _config(options: argparse.Namespace) -> dict[str, str]:
     """Return the settings of the worker's file, overridden by the command line."""
-    config: dict[str, str] = {}
-    if options.config is not None:
-        try:
-            config = parse_properties(read_configuration(options.config))
-        except ValueError as error:
-            raise CommandFailed(f"{options.config} cannot be read: {error}") from error
+    config = {} if options.config is None else read_configuration(options.config)
     for one in options.set:
         name, equals, value = one.partition("=")
         if not equals:

@@ -13,7 +13,7 @@ from odradek.base.errors import Misuse, SettingError
 from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS, CONNECT_URL, REGISTRY_URL, SQL_URL
 from odradek.cli.common.cluster_registry import registry_client
-from odradek.cli.common.password_input import given_password
+from odradek.cli.common.password_input import given_password, only_line
 from odradek.cli.common.service_url import service_urls
 from odradek.cli.context.arguments import CLIENT_SETTINGS, saved_contexts
 from odradek.cli.context.store import context_name, write_contexts
@@ -70,7 +70,7 @@ def _settings(options: argparse.Namespace) -> dict[str, str]:
     if options.password_file is not None:
         settings[SASL_PASSWORD.name] = given_password(options, options.name)
     elif options.password_stdin:
-        settings[SASL_PASSWORD.name] = sys.stdin.readline().rstrip("\r\n")
+        settings[SASL_PASSWORD.name] = only_line(sys.stdin.buffer.readline(), "standard input")
     elif SASL_USERNAME.name in settings and not {SASL_PASSWORD.name, SASL_JAAS_CONFIG.name} & set(settings) and sys.stdin.isatty():
         settings[SASL_PASSWORD.name] = getpass.getpass(f"Password for {settings[SASL_USERNAME.name]}: ")
     elif options.user is not None and SASL_PASSWORD.name not in settings:

@@ -7,7 +7,7 @@
     security.protocol = SASL_SSL
 
 Each section uses the settings and syntax of Kafka's client.properties. Users edit this file, so the parser accepts a byte-order mark,
-UTF-16, CRLF, trailing whitespace and upper case, and updates preserve comments and all other content. The file can hold passwords, so only
+CRLF, trailing whitespace and upper case, and updates preserve comments and all other content. The file can hold passwords, so only
 its owner can read it. It is replaced atomically.
 """
 
@@ -22,9 +22,9 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final, final
 
+from odradek.base.utf8 import decoded_text
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.config.properties import format_properties, parse_properties
-from odradek.config.properties_file import decoded_text
 
 FILE_NAME: Final = "contexts.properties"
 FILE_BYTES_MAX: Final = 1 << 20
@@ -154,7 +154,7 @@ def read_contexts(path: Path) -> Contexts:
     try:
         if len(data) > FILE_BYTES_MAX:
             raise ValueError(f"it is larger than {FILE_BYTES_MAX} bytes")
-        return parse_contexts(decoded_text(data)[0])
+        return parse_contexts(decoded_text(data))
     except ValueError as error:
         raise CommandFailed(f"cannot parse {path}: {error}", help_line="fix it in an editor, or move it away") from error
 

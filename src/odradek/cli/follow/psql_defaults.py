@@ -9,10 +9,12 @@ import configparser
 import re
 import stat
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from odradek.base.errors import SettingError
+from odradek.base.utf8 import NotUtf8, read_utf8
 from odradek.changes.database_url import POSTGRESQL, DatabaseUrl, url_of, url_parts
 from odradek.changes.url_options import APPLICATION_OPTIONS, option_name
 
@@ -54,8 +56,11 @@ def completed_url(text: str, environment: Mapping[str, str], home: Path, note: C
 def _service(path: Path, name: str) -> dict[str, str]:
     parser = configparser.ConfigParser(interpolation=None, delimiters=("=",), strict=False)
     try:
-        parser.read(path, encoding="utf-8")
-    except configparser.Error, UnicodeDecodeError:
+        with suppress(OSError):
+            parser.read_string(read_utf8(path))
+    except NotUtf8 as error:
+        raise SettingError(f"{path} cannot be read: {error}.") from error
+    except configparser.Error:
         # The parser's message would quote a line, which can have a password.
         raise SettingError(f"{path} is not a valid service file. It needs lines of [SERVICE] and NAME=VALUE.") from None
     if not parser.has_section(name):
@@ -65,7 +70,10 @@ def _service(path: Path, name: str) -> dict[str, str]:
 
 def _stored_password(path: Path, url: DatabaseUrl, note: Callable[[str], None]) -> str | None:
     try:
-        mode, lines = path.stat().st_mode, path.read_text(errors="replace").splitlines()
+        mode, lines = path.stat().st_mode, read_utf8(path).splitlines()
+    except NotUtf8 as error:
+        note(f"{path} is ignored, because {error}")
+        return None
     except OSError:
         return None
     if mode & (stat.S_IRWXG | stat.S_IRWXO):

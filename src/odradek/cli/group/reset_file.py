@@ -1,6 +1,6 @@
 """Reads and writes an offset reset plan: CSV lines of `topic,partition,offset` or `group,topic,partition,offset`, as in Kafka's tools.
 
-The parser also accepts what spreadsheets save: a byte-order mark, UTF-16, semicolons or tabs, a header row, blank rows and quotes. A plan
+The parser also accepts what spreadsheets save: a byte-order mark, semicolons or tabs, a header row, blank rows and quotes. A plan
 moves committed offsets, so the parser never guesses. It rejects ambiguous input with the line, the value and a suggested fix.
 """
 
@@ -13,8 +13,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from odradek.base.byte_order_mark import ENCODING_BY_MARK
 from odradek.base.identifiers import TopicPartition
+from odradek.base.utf8 import NotUtf8, decoded_text
 from odradek.cli.problems import CommandFailed, ExitCode
 
 # A plan lists each partition at most once per group, so a larger file is not a plan.
@@ -41,12 +41,11 @@ def read_plan(path: Path, groups: Sequence[str]) -> OffsetsByGroup:
     try:
         if path.stat().st_size > PLAN_BYTES_MAX:
             raise CommandFailed(f"{path} is larger than {PLAN_BYTES_MAX} bytes", code=ExitCode.WRONG_USAGE)
-        text = _decoded(path.read_bytes())
+        text = decoded_text(path.read_bytes())
     except OSError as error:
         raise CommandFailed(f"{path} cannot be read", why=error.strerror) from error
-    except UnicodeDecodeError as error:
-        line = error.object.count(b"\n", 0, error.start) + 1
-        raise _wrong(path, line, f"is not text in {error.encoding.upper()}", "save the file as CSV UTF-8") from error
+    except NotUtf8 as error:
+        raise _wrong(path, error.line, "is not UTF-8 text", 'save the file as "CSV UTF-8"') from error
     failures: list[CommandFailed] = []
     # Try the most frequent delimiter first. It is the likeliest, so its error is the one reported.
     for delimiter in sorted(_DELIMITERS, key=text.count, reverse=True):
@@ -64,13 +63,6 @@ def plan_line(group: str, partition: TopicPartition, offset: int) -> str:
     # Group names may need CSV quoting. Topic names never do.
     name = f'"{group.replace(chr(34), chr(34) * 2)}"' if any(character in group for character in ',"\n\r') else group
     return f"{name},{partition.topic},{partition.partition},{offset}"
-
-
-def _decoded(data: bytes) -> str:
-    for mark, encoding in ENCODING_BY_MARK:
-        if data.startswith(mark):
-            return data[len(mark) :].decode(encoding)
-    return data.decode("utf-8")
 
 
 def _rows(text: str, delimiter: str) -> Iterator[tuple[int, list[str]]]:

@@ -17,9 +17,7 @@ def read_broker_file(path: Path) -> Mapping[str, str]:
         CommandFailed: it is not a properties file.
         OSError: it cannot be read.
     """
-    data = path.read_bytes()
-    if not data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        data = data.removeprefix(codecs.BOM_UTF8).decode("iso-8859-1").encode()
+    data = path.read_bytes().removeprefix(codecs.BOM_UTF8).decode("iso-8859-1").encode()
     try:
         return parse_properties_file(str(path), data).properties
     except ValueError as error:

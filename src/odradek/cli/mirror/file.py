@@ -39,15 +39,9 @@ def chosen_plan(options: argparse.Namespace) -> MirrorPlan:
     """
     from odradek.cli.common.provided_settings import resolved_settings
     from odradek.cli.connect.connector_file import read_configuration
-    from odradek.config.properties import parse_properties
     from odradek.mirror.core.properties import read_plan
 
-    properties: dict[str, str] = {}
-    if options.file is not None:
-        try:
-            properties = parse_properties(read_configuration(options.file))
-        except ValueError as error:
-            raise CommandFailed(f"{options.file} cannot be read: {error}") from error
+    properties = {} if options.file is None else read_configuration(options.file)
     if (options.source is None) != (options.target is None) or (options.file is None and options.source is None):
         raise CommandFailed(
             "no replication flow is specified",

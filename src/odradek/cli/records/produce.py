@@ -57,7 +57,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--format",
         choices=FORMATS,
         metavar="FORMAT",
-        help="lines, json, csv, parquet, raw, records (from -o json)",
+        help="lines, json, csv, parquet, raw, raw-lines, records (from -o json)",
     )
     keys = parser.add_mutually_exclusive_group()
     keys.add_argument("-k", "--key", metavar="KEY", help="the key of every record; -K splits it from each line")

@@ -26,7 +26,7 @@ from odradek.records.record import Header
 from odradek.toolkit.files.csv_rows import CsvOptions
 from odradek.toolkit.files.input_record import InputRecord
 from odradek.toolkit.files.read_ahead import ReadAhead
-from odradek.toolkit.files.record_input import LINES, field_of, format_of, line_blocks, records_in
+from odradek.toolkit.files.record_input import LINES, RAW_LINES, field_of, format_of, line_blocks, records_in
 
 if TYPE_CHECKING:
     from odradek.cli.records.schema_encoding import Encoder
@@ -88,8 +88,9 @@ class RecordWriting:
             options.time_from,
             self._encode_value,
         )
+        has_only_lines = formats <= {LINES, RAW_LINES}
         try:
-            if formats == {LINES} and not any(one is not None for one in given) and not self._headers and not options.empty_is_null:
+            if has_only_lines and not any(one is not None for one in given) and not self._headers and not options.empty_is_null:
                 await self._producer.send_stream(options.topic, self._read_lines())
             else:
                 await self._run_by_record()
@@ -231,7 +232,7 @@ class RecordWriting:
         for name in self._options.files:
             with closing(self._opened(name)) as file:
                 # Blank lines are not records.
-                for lines in line_blocks(file, _title(name), is_blank_kept=False):
+                for lines in line_blocks(file, _title(name), is_blank_kept=False, is_text=self._options.format != RAW_LINES):
                     yield name, lines
 
     def _records(self) -> Iterator[InputRecord]:

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from odradek.base.json_value import JsonObject
+from odradek.base.utf8 import NotUtf8
 from odradek.cli.common.chosen_registry import add_registry_arguments, chosen_registry
 from odradek.cli.common.cluster_command import add_change_arguments, is_wanted, not_wanted
 from odradek.cli.output.report import Report, add_output_argument, listing
@@ -185,6 +186,8 @@ def read_saved_schemas(path: Path) -> SavedSchemas:
         raise CommandFailed(f"{path} cannot be read: {error.strerror}", code=ExitCode.WRONG_USAGE) from error
     try:
         found = schemas_in(path, data)
+    except NotUtf8 as error:
+        raise CommandFailed(f"{path} cannot be read: {error}") from error
     except (ValueError, KeyError, TypeError, RecursionError) as error:
         raise CommandFailed(
             f"{path} is not in a supported export format: {type(error).__name__}: {error}",

@@ -47,10 +47,15 @@ def read_settings(path: Path | None) -> Mapping[str, str]:
     from odradek.cli.common.provided_settings import resolved_settings
     from odradek.config.properties_file import parse_properties_file
 
+    if path is None:
+        return {}
     try:
-        return {} if path is None else resolved_settings(parse_properties_file(str(path), path.read_bytes()).properties)
+        file = parse_properties_file(str(path), path.read_bytes())
     except OSError as error:
         raise CommandFailed(f"{path} cannot be read: {error.strerror}", code=ExitCode.WRONG_USAGE) from error
+    except ValueError as error:
+        raise CommandFailed(f"{path} cannot be read: {error}", code=ExitCode.WRONG_USAGE) from error
+    return resolved_settings(file.properties)
 
 
 def engine_settings(options: argparse.Namespace, from_file: Mapping[str, str]) -> dict[str, str]:

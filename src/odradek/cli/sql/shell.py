@@ -11,6 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from odradek.base.utf8 import NotUtf8, decoded_text
 from odradek.cli.common.chosen_cluster import BOOTSTRAP_DEFAULT, BOOTSTRAP_SERVERS, SQL_URL, add_bootstrap_arguments
 from odradek.cli.common.context_services import ContextServices
 from odradek.cli.problems import CommandFailed, ExitCode
@@ -68,7 +69,9 @@ def run(options: argparse.Namespace) -> int:
             elif options.file is not None:
                 runner.run_file(options.file)
             else:
-                runner.run(sys.stdin.read() if options.execute is None else options.execute)
+                runner.run(decoded_text(sys.stdin.buffer.read()) if options.execute is None else options.execute)
+        except NotUtf8 as error:
+            raise CommandFailed(f"standard input cannot be read: {error}") from error
         except ScriptFailed as error:
             raise CommandFailed(str(error)) from error
     if runner.has_started_query and server is None:

@@ -11,8 +11,8 @@ import urllib.parse
 import urllib.request
 from typing import Final
 
+from odradek.base.utf8 import decoded_text
 from odradek.client.errors import AuthenticationFailed
-from odradek.config.properties_file import decoded_text
 from odradek.net.default_tls import default_context
 
 TOKEN_TIMEOUT_S: Final = 30.0
@@ -32,7 +32,7 @@ def fetch_token(url: str, client_id: str, client_secret: str, scope: str | None)
         request.add_unredirected_header("Authorization", f"Basic {shown}")
         tls = default_context() if request.type == "https" else None
         with urllib.request.urlopen(request, timeout=TOKEN_TIMEOUT_S, context=tls) as response:
-            text = decoded_text(response.read())[0].strip()
+            text = decoded_text(response.read()).strip()
         is_bare = request.type == "file" and not text.startswith("{") and len(text.split()) == 1
         return text if is_bare else str(json.loads(text)["access_token"])
     except (OSError, ValueError, KeyError, TypeError) as error:

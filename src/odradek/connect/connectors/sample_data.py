@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any, Final, final
 
 from odradek.base.errors import SettingError
+from odradek.base.utf8 import NotUtf8, read_utf8
 from odradek.config.value_text import SettingType
 from odradek.connect.connectors.random_avro import Generate, generator_of
 from odradek.connect.converters.avro_schemas import file_reader
@@ -181,7 +182,7 @@ def _custom(settings: SampleSettings) -> tuple[Schema, Generate] | None:
     if settings.schema_string and settings.schema_filename:
         raise SettingError("set only one of schema.string and schema.filename")
     try:
-        text = settings.schema_string or Path(settings.schema_filename).read_bytes().decode()
+        text = settings.schema_string or read_utf8(Path(settings.schema_filename))
         avro, schema = read_json(text), file_reader(text)[0]
         if schema is None or schema.type != "struct":
             raise SettingError("the schema must be an Avro record, without recursion and without unions of several types")
@@ -189,6 +190,8 @@ def _custom(settings: SampleSettings) -> tuple[Schema, Generate] | None:
         generate(random.Random(0), 0)  # reports bounds that contradict each other
     except OSError as error:
         raise SettingError(f"cannot read {settings.schema_filename}: {error.strerror}") from error
+    except NotUtf8 as error:
+        raise SettingError(f"cannot read {settings.schema_filename}: {error}") from error
     except SettingError:
         raise
     except (ValueError, LookupError, TypeError, AttributeError, ArithmeticError, re.error, DataError, InvalidSchema) as error:

@@ -55,13 +55,16 @@ async function fieldsOf(form, submitter, isDraft) {
 
 async function fileText(file) {
   if (file.size > FILE_BYTES_MAX) throw new RangeError("The file is larger than 16 MiB. Import it with the command line.");
+  const bytes = await file.arrayBuffer();
   try {
-    const bytes = new Uint8Array(await file.arrayBuffer());
-    const encoding = { 0xfffe: "utf-16le", 0xfeff: "utf-16be" }[(bytes[0] << 8) | bytes[1]] ?? "utf-8";
-    return new TextDecoder(encoding, { fatal: true }).decode(bytes);
+    const text = new TextDecoder("utf-8", { fatal: true }).decode(bytes);
+    if (!text.includes("\0")) return text;
   } catch {
-    throw new RangeError("The file is not UTF-8 text.");
+    // The error has no position, so the line is found below.
   }
+  const validStart = new TextDecoder().decode(bytes).split(/[\0\ufffd]/, 1)[0];
+  const line = validStart.split(/\r\n?|\n/).length;
+  throw new RangeError(`Line ${line} of ${file.name} is not UTF-8 text. Save the file as UTF-8.`);
 }
 
 function post(url, pairs, headers = {}, signal = undefined) {

@@ -15,6 +15,7 @@ from typing import Final
 from urllib.parse import quote
 
 from odradek.base.json_value import JsonObject, JsonValue
+from odradek.base.utf8 import decoded_text
 from odradek.registry.importing.saved_schemas import SavedSchemas, SavedVersion
 
 ENTRY_BYTES_MAX: Final = 64 << 20
@@ -36,7 +37,7 @@ def schemas_in_zip(path: Path) -> SavedSchemas:
             versions = [_json(archive, name) for name in names if name.endswith(".ArtifactVersion.json")]
             rules = [_json(archive, name) for name in names if name.endswith(".ArtifactRule.json")]
             artifacts = {_key(one): one for name in names if name.endswith(".Artifact.json") for one in [_json(archive, name)]}
-            texts = {key: _read(archive, name.removesuffix("json") + "data").decode("utf-8-sig") for key, (name, _) in contents.items()}
+            texts = {key: decoded_text(_read(archive, name.removesuffix("json") + "data")) for key, (name, _) in contents.items()}
     except zipfile.BadZipFile as error:
         raise ValueError(str(error)) from error
     if not versions:

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Final
 
 from odradek.base.json_value import JsonObject, JsonValue, compact_json
-from odradek.config.properties_file import decoded_text
+from odradek.base.utf8 import decoded_text
 from odradek.registry.importing.apicurio import schemas_in_zip
 from odradek.registry.importing.glue import version_in_answer
 from odradek.registry.importing.karapace import records_of_version_3
@@ -38,7 +38,7 @@ def schemas_in(path: Path, data: bytes) -> SavedSchemas:
         raise ValueError(f"it holds only the backup's metadata; pass the .data file in the same directory, such as {path.stem}:0.data")
     if path.suffix.lower() == ".data":
         return schemas_in_records(records_of_version_3(data))
-    text, _ = decoded_text(data)
+    text = decoded_text(data)
     if text.startswith(HEX_BACKUP):
         return schemas_in_records(_records_in_hex(text.splitlines()[1:]))
     values = list(_values_in(text))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final, Protocol, final
 
+from odradek.base.utf8 import read_utf8
 from odradek.sql.client.connection import Connection
 from odradek.sql.errors import SqlError
 from odradek.sql.language.syntax.parser import parse_statement
@@ -53,7 +54,7 @@ class ScriptRunner:
         if depth > _SCRIPT_DEPTH_MAX:
             raise ScriptFailed(f"{path}: RUN SCRIPT is nested more than {_SCRIPT_DEPTH_MAX} levels deep")
         try:
-            text = path.read_text(encoding="utf-8-sig")
+            text = read_utf8(path)
         except (OSError, UnicodeError) as error:
             raise ScriptFailed(f"{path} cannot be read: {getattr(error, 'strerror', None) or error}") from error
         self.run(text, str(path), depth)

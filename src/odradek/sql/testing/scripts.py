@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from odradek.base.utf8 import read_utf8
 from odradek.sql.errors import SqlError
 from odradek.sql.language.functions.registry import Functions
 from odradek.sql.language.syntax.parser import StatementText, split_statements
@@ -85,7 +86,7 @@ def _check_directives_are_used(text: str) -> None:
 
 def run_file(path: Path, functions: Functions | None = None, now_ms: int = 0) -> Iterator[Outcome]:
     """Run each test of a file in an engine of its own. Raises OSError, UnicodeError and SqlError if the file cannot be read."""
-    text = path.read_text(encoding="utf-8")
+    text = read_utf8(path)
     for test in split_tests(text, path.stem):
         yield run_test(test, text, MemoryEngine(_SERVER_DEFAULTS, functions, now_ms), path.parent)
 
@@ -132,7 +133,7 @@ def _executor(engine: MemoryEngine, assertions: Assertions) -> Callable[[Stateme
             if depth >= _MAX_SCRIPT_DEPTH:
                 raise SqlError(f"RUN SCRIPT is nested more than {_MAX_SCRIPT_DEPTH} levels deep.")
             try:
-                included = path.read_text(encoding="utf-8")
+                included = read_utf8(path)
             except (OSError, UnicodeError) as error:
                 raise SqlError(f"Could not read {path}: {error}", statement.position) from None
             for inner in split_statements(included):

@@ -51,7 +51,7 @@ def rows_in(file: BufferedReader, name: str, header_line: int | None, on_note: C
     csv.field_size_limit(_CELL_CHARACTERS_MAX)
     # A pipe's first rows must not wait for later ones.
     arrived_count = len(file.peek().splitlines())
-    texts = _texts(file, name)
+    texts = _texts(file)
     head_lines = _head(texts, arrived_count, header_line or 0)
     filled = [index for index, text in enumerate(head_lines) if not is_blank(text)]
     given = _EXCELS_DELIMITER.fullmatch(head_lines[filled[0]]) if filled else None
@@ -101,13 +101,9 @@ def _advice_for_extra_cells(cells: list[str], column_count: int, delimiter: str)
     return "quote cells that contain the delimiter, or set --header-line if the header is further down"
 
 
-def _texts(lines: Iterable[bytes], name: str) -> Iterator[str]:
+def _texts(lines: Iterable[bytes]) -> Iterator[str]:
     # Classic Mac OS ends lines with a carriage return. Line ends are kept, because they can be part of a quoted cell.
-    for number, line in enumerate((part for one in lines for part in one.splitlines(keepends=True)), 1):
-        try:
-            yield line.decode()
-        except UnicodeDecodeError as error:
-            raise invalid_line(name, number, "is not UTF-8 text", 'save the file as "CSV UTF-8"') from error
+    return (part.decode() for line in lines for part in line.splitlines(keepends=True))
 
 
 def _head(texts: Iterator[str], arrived_count: int, count_min: int) -> list[str]:

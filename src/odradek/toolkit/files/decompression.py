@@ -1,32 +1,27 @@
-"""Decompresses input as it is read, in pieces of bounded size. The format is recognized by its first bytes."""
+"""Decompresses input as it is read, in pieces of bounded size. The format is chosen by the file's extension."""
 
 from __future__ import annotations
 
 import io
-import re
 import zlib
 from collections.abc import Iterator
 from importlib import import_module
+from pathlib import PurePath
 from typing import Final
 
 from odradek.base.errors import InvalidInput
 
-SUFFIXES: Final = ("gz", "gzip", "zst", "zstd", "bz2", "xz", "lz4")
-# By the module that reads the format.
-_MAGIC: Final = {
-    "gzip": rb"\x1f\x8b",
-    "zstandard": rb"\x28\xb5\x2f\xfd|[\x50-\x5f]\x2a\x4d\x18",
-    "bz2": rb"BZh[1-9](1AY&SY|\x17rE8P\x90)",
-    "lzma": rb"\xfd7zXZ\x00",
-    "lz4.frame": rb"\x04\x22\x4d\x18",
-}
+# The module that reads each format, by the extension.
+MODULE_BY_SUFFIX: Final = {
+    "gz": "gzip", "gzip": "gzip", "zst": "zstandard", "zstd": "zstandard", "bz2": "bz2", "xz": "lzma", "lz4": "lz4.frame",
+}  # fmt: skip
 _PIECE_BYTES: Final = 1 << 20
 # zstd expands its input at most 32,768 times.
 _ZSTD_INPUT_BYTES: Final = 1 << 10
 
 
-def compression_of(start: bytes) -> str | None:
-    return next((module for module, magic in _MAGIC.items() if re.match(magic, start)), None)
+def compression_of(name: str) -> str | None:
+    return MODULE_BY_SUFFIX.get(PurePath(name).suffix.lower().removeprefix("."))
 
 
 def decompressed(file: io.BufferedReader, name: str, compression: str) -> Iterator[bytes]:
@@ -41,7 +36,8 @@ def decompressed(file: io.BufferedReader, name: str, compression: str) -> Iterat
         with module.open(file, "rb") as stream:
             yield from iter(lambda: stream.read(_PIECE_BYTES), b"")
     except errors as error:
-        raise InvalidInput(f"{name} cannot be decompressed: {error}", "check that the file is complete") from error
+        remedy = "check that the file is complete, and that its extension names its compression"
+        raise InvalidInput(f"{name} cannot be decompressed: {error}", remedy) from error
 
 
 def _zstd_pieces(file: io.BufferedReader) -> Iterator[bytes]:

@@ -226,11 +226,7 @@ class _Scanner:
         return not self._is_at_end
 
     def _append(self, chunk: bytes) -> None:
-        try:
-            self._text += self._utf8.decode(chunk, final=self._is_at_end)
-        except UnicodeDecodeError as error:
-            line = self._line + self._text.count("\n", self._position) + error.object.count(b"\n", 0, error.start)
-            raise _invalid(self._name, line, error) from error
+        self._text += self._utf8.decode(chunk, final=self._is_at_end)
 
     def _invalid(self, error: json.JSONDecodeError) -> InvalidInput:
         if error.lineno == 1:
@@ -244,8 +240,6 @@ def _after_space(text: str, position: int) -> int:
 
 
 def _invalid(name: str, line: int, error: Exception) -> InvalidInput:
-    if isinstance(error, UnicodeDecodeError):
-        return invalid_line(name, line, "is not UTF-8 text", "save the file as UTF-8")
     why = "it is nested too deeply" if isinstance(error, RecursionError) else str(error)
     if isinstance(error, json.JSONDecodeError):
         why = f"{error.msg}, column {error.colno}"

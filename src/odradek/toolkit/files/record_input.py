@@ -1,11 +1,10 @@
 """Reads records from lines, JSON, CSV, Parquet or whole files. Text may be compressed.
 
-Input is accepted as programs and spreadsheets save it: with a byte-order mark, in UTF-16, with CRLF, semicolons, tabs or blank rows.
+Text must be UTF-8. It is accepted as programs and spreadsheets save it: with a byte-order mark, CRLF, semicolons, tabs or blank rows.
 """
 
 from __future__ import annotations
 
-import codecs
 import io
 import json
 import os
@@ -14,22 +13,20 @@ from functools import partial
 from itertools import chain
 from typing import Any, BinaryIO, Final, final
 
-from odradek.base.byte_order_mark import ENCODING_BY_MARK
 from odradek.base.errors import InvalidInput, invalid_line
 from odradek.base.install_hint import install_command
+from odradek.base.utf8 import NotUtf8, decoded_pieces
 from odradek.client.producer.core.line_block import LineBlock
 from odradek.toolkit.display.record_json import printed_bytes, printed_headers, printed_value
 from odradek.toolkit.files.csv_rows import CsvOptions, rows_in
 from odradek.toolkit.files.csv_totals import noting_totals
-from odradek.toolkit.files.decompression import SUFFIXES, compression_of, decompressed
+from odradek.toolkit.files.decompression import compression_of, decompressed
 from odradek.toolkit.files.input_record import InputRecord
 from odradek.toolkit.files.json_values import elements_in, values_in
 
-# Binary formats that could be mistaken for text, by their magic bytes.
-_PACKED: Final = (
-    (b"PK\x03\x04", "a ZIP file or a workbook", 'save the table as "CSV UTF-8", or unpack the file'),
-    (b"PAR1\x15", "a Parquet file", "use --format parquet"),
-    (b"Obj\x01", "an Avro file", "convert it to JSON lines"),
+_NOT_TEXT_REMEDY: Final = (
+    'save the file as UTF-8 ("CSV UTF-8" in a spreadsheet). A compressed or Parquet file needs its extension, such as .gz, and an archive '
+    "must be unpacked. --format raw-lines and --format raw send any bytes"
 )
 # The size of one read. A pipe may return less.
 BLOCK_BYTES: Final = 1 << 20
@@ -40,16 +37,17 @@ LINES: Final = "lines"
 JSON: Final = "json"
 CSV: Final = "csv"
 RAW: Final = "raw"
+RAW_LINES: Final = "raw-lines"
 RECORDS: Final = "records"
 PARQUET: Final = "parquet"
-FORMATS: Final = (LINES, JSON, CSV, PARQUET, RAW, RECORDS)
+FORMATS: Final = (LINES, JSON, CSV, PARQUET, RAW, RAW_LINES, RECORDS)
 _FORMAT_BY_ENDING: Final = {"csv": CSV, "tsv": CSV, "json": JSON, "ndjson": JSON, "jsonl": JSON, "parquet": PARQUET, "pq": PARQUET}
 
 
 def format_of(name: str) -> str:
     """The format that the name of a file suggests."""
     stem, _, ending = name.lower().rpartition(".")
-    return _FORMAT_BY_ENDING.get(stem.rpartition(".")[2] if ending in SUFFIXES else ending, LINES)
+    return _FORMAT_BY_ENDING.get(stem.rpartition(".")[2] if compression_of(name) else ending, LINES)
 
 
 def records_in(
@@ -78,7 +76,7 @@ def records_in(
     if format_ in (CSV, PARQUET):
         yield from _csv_records(file, name, csv or CsvOptions(), on_note) if format_ == CSV else _parquet_records(file, name, on_note)
         return
-    for number, line in enumerate(chain.from_iterable(line_blocks(file, name)), 1):
+    for number, line in enumerate(chain.from_iterable(line_blocks(file, name, is_text=format_ != RAW_LINES)), 1):
         if not line.strip():
             continue
         if key_delimiter is not None:
@@ -153,35 +151,23 @@ def _utf8_stream(file: BinaryIO, name: str) -> io.BufferedReader:
     return io.BufferedReader(_ChunkStream(_utf8_chunks(file, name)), BLOCK_BYTES)
 
 
-def _utf8_chunks(file: BinaryIO, name: str) -> Iterator[bytes]:
-    """The file in chunks as they arrive. A byte-order mark is removed, and the encoding that it names is converted to UTF-8.
-
-    Raises:
-        InvalidInput: the file is not text, or is not in the encoding of its byte-order mark.
-    """
+def _chunks(file: BinaryIO, name: str) -> Iterator[bytes]:
+    """The file in chunks as they arrive, decompressed if its name has such an extension."""
     # On a pipe, a buffered `read` would wait for a whole block.
     read: Callable[[int], bytes] = getattr(file, "read1", file.read)
-    first = read(BLOCK_BYTES)
-    if compression := compression_of(first):
-        pieces = chain([first], iter(partial(read, BLOCK_BYTES), b""))
-        read = io.BufferedReader(_ChunkStream(decompressed(io.BufferedReader(_ChunkStream(pieces)), name, compression))).read
-        first = read(BLOCK_BYTES)
-    while first and any(len(first) < len(mark) and mark.startswith(first) for mark, _ in ENCODING_BY_MARK) and (more := read(BLOCK_BYTES)):
-        first += more
-    for mark, what, remedy in _PACKED:
-        if first.startswith(mark):
-            remedy += "; --format raw sends it unchanged"
-            raise InvalidInput(f"{name} is {what}, not text", remedy)
-    if not first:
-        return
-    mark, encoding = next((pair for pair in ENCODING_BY_MARK if first.startswith(pair[0])), (b"", "utf-8"))
-    chunks: Iterator[bytes] = chain([first[len(mark) :]], iter(lambda: read(BLOCK_BYTES), b""))
-    if encoding != "utf-8":
-        chunks = (text.encode() for text in codecs.iterdecode(chunks, encoding))
+    chunks = iter(partial(read, BLOCK_BYTES), b"")
+    if compression := compression_of(name):
+        pieces = decompressed(io.BufferedReader(_ChunkStream(chunks)), name, compression)
+        return iter(partial(io.BufferedReader(_ChunkStream(pieces)).read, BLOCK_BYTES), b"")
+    return chunks
+
+
+def _utf8_chunks(file: BinaryIO, name: str) -> Iterator[bytes]:
+    """Like `_chunks`, without a byte-order mark. Raises InvalidInput if the file is not UTF-8 text."""
     try:
-        yield from filter(None, chunks)
-    except UnicodeDecodeError as error:
-        raise InvalidInput(f"{name} is not {encoding.upper()} text", "save it as UTF-8") from error
+        yield from (text.encode() for text in decoded_pieces(_chunks(file, name)) if text)
+    except NotUtf8 as error:
+        raise invalid_line(name, error.line, "is not UTF-8 text", _NOT_TEXT_REMEDY) from error
 
 
 @final
@@ -202,16 +188,16 @@ class _ChunkStream(io.RawIOBase):
         return count
 
 
-def line_blocks(file: BinaryIO, name: str, *, is_blank_kept: bool = True) -> Iterator[LineBlock]:
+def line_blocks(file: BinaryIO, name: str, *, is_blank_kept: bool = True, is_text: bool = True) -> Iterator[LineBlock]:
     """The lines of a file without their line breaks, in blocks as they arrive.
 
     Raises:
-        InvalidInput: the file is not text, or is not in the encoding of its byte-order mark.
+        InvalidInput: the file cannot be decompressed, or `is_text` is set and it is not UTF-8 text.
     """
     # The start of a line, which can span many blocks.
     begun: list[bytes] = []
     has_returns: bool | None = None
-    for rest in _utf8_chunks(file, name):
+    for rest in _utf8_chunks(file, name) if is_text else _chunks(file, name):
         first_end, last_end = rest.find(b"\n"), rest.rfind(b"\n")
         if first_end < 0:
             begun.append(rest)

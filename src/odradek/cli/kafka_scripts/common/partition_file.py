@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from odradek.base.identifiers import TopicPartition
+from odradek.base.utf8 import NotUtf8, read_utf8
 from odradek.cli.kafka_scripts.common.script_options import OptionMistake
 
 _VERSION: Final = 1
@@ -19,9 +20,11 @@ def json_in(name: str) -> object:
         path = Path(name)
         if path.stat().st_size > _FILE_BYTES_MAX:
             raise OptionMistake(f"{name} is larger than {_FILE_BYTES_MAX} bytes")
-        return json.loads(path.read_bytes())
+        return json.loads(read_utf8(path))
     except OSError as error:
         raise OptionMistake(f"Unable to read file {name}", error.strerror) from error
+    except NotUtf8 as error:
+        raise OptionMistake(f"Unable to read file {name}", str(error)) from error
     except ValueError as error:
         raise OptionMistake("The input string is not a valid JSON", str(error)) from error
 

@@ -14,6 +14,7 @@ from itertools import count, repeat
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, final
 
+from odradek.base.utf8 import NotUtf8, read_utf8
 from odradek.cli.bench.latencies import Latencies
 from odradek.cli.kafka_scripts.common.client_counters import print_counters
 from odradek.cli.kafka_scripts.common.client_properties import pairs, renamed
@@ -140,8 +141,10 @@ def _payloads(options: Options, rng: random.Random) -> Iterator[bytes]:
         return random_letters(options.number("record-size") or 0, rng)
     print(f"Reading payloads from: {Path(name).absolute()}")
     try:
-        text = Path(name).read_text(encoding="utf-8")
-    except (OSError, UnicodeDecodeError) as error:
+        text = read_utf8(Path(name))
+    except NotUtf8 as error:
+        raise OptionMistake(f"Unable to read file {name}", str(error)) from error
+    except OSError as error:
         raise OptionMistake("File does not exist or empty file provided.", str(error)) from error
     texts = re.split(options.value("payload-delimiter") or "\n", text)
     # A trailing delimiter does not add an empty payload.

@@ -10,9 +10,10 @@ from typing import Final, final
 
 from odradek.base.errors import SettingError
 from odradek.base.secret_sources import read_secret_file
+from odradek.base.utf8 import decoded_text
 from odradek.config.broker.listener_overrides import MECHANISMS, parse_listener_override
 from odradek.config.properties import parse_entries
-from odradek.config.properties_file import PropertiesFile, decoded_text
+from odradek.config.properties_file import PropertiesFile
 
 PREFIX: Final = "KAFKA_"
 NEVER_IGNORED: Final = "a security setting is never ignored"
@@ -140,10 +141,10 @@ def read_text(path: Path, variable: str) -> str:
         SettingError: the file cannot be read.
     """
     try:
-        return decoded_text(read_secret_file(str(path)))[0].rstrip("\r\n")
+        return decoded_text(read_secret_file(str(path))).rstrip("\r\n")
     except (OSError, ValueError) as error:
-        reason = (error.strerror if isinstance(error, OSError) else None) or str(error)
-        raise SettingError(f"{variable}: cannot read {path}: {reason.lower()}") from error
+        reason = (error.strerror or str(error)).lower() if isinstance(error, OSError) else str(error)
+        raise SettingError(f"{variable}: cannot read {path}: {reason}") from error
 
 
 def _is_service_link(name: str, value: str) -> bool:

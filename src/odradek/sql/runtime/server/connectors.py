@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any, final
 from urllib.parse import quote, urlsplit
 
-from odradek.config.properties import parse_properties
+from odradek.config.properties_file import parse_properties_file
 from odradek.config.redaction import HIDDEN
 from odradek.net.default_tls import default_context
 from odradek.net.loopback import is_private
@@ -154,7 +154,10 @@ class Connectors:
             return {"Authorization": caller.authorization}
         settings, user = self._settings, self._settings[CONNECT_USER]
         if path := settings[CONNECT_USER_FILE]:
-            found = parse_properties(Path(path).read_text(encoding="utf-8"))
+            try:
+                found = parse_properties_file(path, Path(path).read_bytes()).properties
+            except ValueError as error:
+                raise SqlError(f"{path} cannot be read: {error}.") from error
             user = f"{found.get('username', '')}:{found.get('password', '')}"
         if token := settings[CONNECT_TOKEN]:
             return {"Authorization": f"Bearer {token}"}

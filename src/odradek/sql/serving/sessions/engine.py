@@ -20,6 +20,7 @@ from typing import Final, Self, final
 from odradek.base.backoff import Backoff
 from odradek.base.errors import OdradekError, StartRefused
 from odradek.base.java.regex import compile_pattern
+from odradek.base.utf8 import read_utf8
 from odradek.client import TopicPartition
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.security.acl import AclOperation
@@ -268,7 +269,7 @@ class Engine:
         # A view keeps its plan while the file is unchanged up to its statement.
         digest = hashlib.sha256()
         try:
-            text = path.read_text(encoding="utf-8-sig")
+            text = read_utf8(path)
             for statement in parse(text):
                 if isinstance(statement, SetProperty | Define):
                     await session.execute(statement)
