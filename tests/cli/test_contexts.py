@@ -39,7 +39,7 @@ PRODUCTION = {
         CLEAN.replace("\n", "\r\n").encode(),
         CLEAN.replace("\n", "  \n\n \t\n").encode(),
         CLEAN.replace(" = ", ":").replace("[production]", "  [ Production ]").replace("security.protocol", "Security.Protocol").encode(),
-        CLEAN.replace("current = production", 'current = "PRODUCTION"').encode(),
+        CLEAN.replace("current = production", 'Current = "PRODUCTION"').encode(),
     ],
     ids=["clean", "mark", "windows", "blanks", "colons and case", "quotes"],
 )

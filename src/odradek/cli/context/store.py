@@ -57,7 +57,7 @@ class Contexts:
 
     def settings(self, name: str) -> dict[str, str]:
         """Return the settings of an existing context."""
-        return {setting.lower(): value for setting, value in _parsed(self.body_by_name[name]).items()}
+        return _parsed(self.body_by_name[name])
 
     def with_context(self, name: str, settings: Mapping[str, str]) -> Contexts:
         """Return a copy with the context added or replaced."""
@@ -110,7 +110,8 @@ def parse_contexts(text: str) -> Contexts:
 
 def _parsed(text: str) -> dict[str, str]:
     # Trailing whitespace is invisible, so it is ignored. An intended space is written as \\u0020, as `_line` does.
-    return parse_properties("\n".join(line.rstrip() for line in text.split("\n")))
+    settings = parse_properties("\n".join(line.rstrip() for line in text.split("\n")))
+    return {setting.lower(): value for setting, value in settings.items()}
 
 
 def _line(setting: str, value: str) -> str:
