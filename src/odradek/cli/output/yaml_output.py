@@ -21,7 +21,7 @@ _AMBIGUOUS: Final = re.compile(r"[-+]?\.?\d[\d_.]*([eE][-+]?\d+)?|0[oO]\d+|[yYnN
 
 
 @final
-class _Dumper(yaml.SafeDumper):
+class _Dumper(yaml.SafeDumper):  # type: ignore[misc]
     def represent_str(self, data: str) -> yaml.ScalarNode:
         # Only double quotes escape every control code. Between single quotes, U+0085 would be read back as a space.
         needs_quotes = not data.isprintable() or _AMBIGUOUS.fullmatch(data)
@@ -78,4 +78,5 @@ class _Translated(TextIOBase):
 
 def item_text(value: object) -> str:
     """Format one list item, including its final newline."""
-    return yaml.dump([value], Dumper=_Dumper, allow_unicode=True, sort_keys=False, width=sys.maxsize)
+    text: str = yaml.dump([value], Dumper=_Dumper, allow_unicode=True, sort_keys=False, width=sys.maxsize)
+    return text
