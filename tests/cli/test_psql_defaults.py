@@ -38,3 +38,11 @@ def test_the_first_matching_line_of_a_private_password_file_is_used(tmp_path):
     file.chmod(0o644)
     assert completed("postgresql://app@db/shop", tmp_path, notes)[1] is None
     assert "chmod 600" in notes[0]
+
+
+def test_password_file_in_another_encoding_is_reported_and_not_used(tmp_path):
+    file, notes = tmp_path / ".pgpass", []
+    file.write_bytes("*:*:*:*:5€\n".encode("cp1252"))
+    file.chmod(0o600)
+    assert completed("postgresql://app@db/shop", tmp_path, notes)[1] is None
+    assert "line 1 is not UTF-8 text" in notes[0]

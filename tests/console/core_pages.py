@@ -136,6 +136,10 @@ def hostile_records_are_inert_and_survive_export_and_resend(page, bootstrap):
     exported = page.request.get("topic/hostile/export?format=jsonl").body()
     page.goto("topic/copy/records")
     click(page, "Import")
+    for encoding, line in (("cp1252", 2), ("utf-16", 1)):
+        page.get_by_label("File").set_input_files({"name": "a.csv", "mimeType": "text/plain", "buffer": "price\n5 €".encode(encoding)})
+        click(page, "Import")
+        page.get_by_text(f"Line {line} of a.csv is not UTF-8 text").wait_for()
     page.get_by_label("File").set_input_files({"name": "all.jsonl", "mimeType": "text/plain", "buffer": exported})
     fill(page, {"Format": "records"})
     click(page, "Import")

@@ -45,8 +45,12 @@ def decoded_text(data: bytes, errors: str = "strict") -> str:
 
 
 def read_utf8(path: Path) -> str:
-    """Read a file, with a line feed for each kind of line ending. Raises OSError and NotUtf8."""
-    return decoded_text(path.read_bytes()).replace("\r\n", "\n").replace("\r", "\n")
+    """Read a file, with a line feed for each line ending. Raises OSError and NotUtf8."""
+    return with_line_feeds(decoded_text(path.read_bytes()))
+
+
+def with_line_feeds(text: str) -> str:
+    return text.replace("\r\n", "\n").replace("\r", "\n")
 
 
 def _line_break_count(text: str) -> int:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from odradek.base.errors import ExplainedError, UsageError
-from odradek.base.utf8 import NotUtf8, decoded_text
+from odradek.base.utf8 import NotUtf8, decoded_text, with_line_feeds
 
 
 def read_bytes(path: Path, bytes_max: int, expected: str) -> bytes:
@@ -23,8 +23,8 @@ def read_bytes(path: Path, bytes_max: int, expected: str) -> bytes:
 
 
 def read_text(path: Path, bytes_max: int, expected: str) -> str:
-    """Like `read_bytes`, for UTF-8 text. CRLF becomes a line feed."""
+    """Like `read_bytes`, for UTF-8 text. Each line ending becomes a line feed."""
     try:
-        return decoded_text(read_bytes(path, bytes_max, expected)).replace("\r\n", "\n")
+        return with_line_feeds(decoded_text(read_bytes(path, bytes_max, expected)))
     except NotUtf8 as error:
         raise ExplainedError(f"{path} cannot be read: {error}") from error
