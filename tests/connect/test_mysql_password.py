@@ -1,9 +1,9 @@
 """A MySQL password is sent once, as UTF-8."""
 
+import pymysql
 import pytest
+import sqlalchemy
 
-pymysql = pytest.importorskip("pymysql")
-sqlalchemy = pytest.importorskip("sqlalchemy")
 from odradek.connect.databases.address import parse_address
 from odradek.connect.databases.connecting import Connections
 
