@@ -10,6 +10,7 @@ from typing import Final, TypeVar
 
 from odradek.apply.document import Node
 from odradek.base.errors import Misuse
+from odradek.base.path_checks import path_exists
 from odradek.base.secret_sources import SECRET_FILE_BYTES_MAX
 from odradek.base.units import parse_byte_rate, parse_positive_number
 from odradek.client.admin.core.credential_calls import MECHANISM_BY_NAME
@@ -210,7 +211,7 @@ def _secret_path(node: Node, folder: Path) -> Path:
 
 def _secret_text(node: Node, path: Path) -> str | None:
     try:
-        if not path.exists():
+        if not path_exists(path):
             return None
     except OSError as error:
         raise node.error(f"the file cannot be read: {error.strerror}") from None

@@ -15,6 +15,7 @@ from odradek.apply.errors import InvalidFolder
 from odradek.apply.json_schema import folder_schema
 from odradek.apply.subfolders import LOCK_FILE, lock_text
 from odradek.apply.variables import escaped
+from odradek.base.path_checks import is_directory, path_exists
 
 NOTES_FILE: Final = "OMITTED.md"
 _SCHEMA_FILE: Final = "odradek.schema.json"
@@ -28,7 +29,7 @@ A folder never has records, the offsets of groups and connectors, schema ids, pa
 
 
 def require_empty_folder(folder: Path) -> None:
-    if folder.exists() and not (folder.is_dir() and all(entry.name.startswith(".") for entry in folder.iterdir())):
+    if path_exists(folder) and not (is_directory(folder) and all(entry.name.startswith(".") for entry in folder.iterdir())):
         raise InvalidFolder(f"{folder} is not an empty folder", help_line="export to a new one")
 
 

@@ -27,6 +27,7 @@ from odradek.apply.errors import as_apply_error
 from odradek.apply.subfolders import LOCK_FILE, missing_subfolders
 from odradek.apply.variables import Variables
 from odradek.base.errors import ExplainedError
+from odradek.base.path_checks import is_directory, is_regular_file
 from odradek.base.suggestions import did_you_mean
 from odradek.client.admin.core.quota_calls import QuotaEntity
 from odradek.schema.compatibility import CompatibilityLevel
@@ -252,9 +253,9 @@ def _files(directory: Path, depth: int, doubts: list[str]) -> Iterator[Path]:
         if depth > 1 and all(entry.name == ".git" for entry in entries):
             doubts.append(f"{directory} is an empty folder")
         for path in sorted(entry for entry in entries if not entry.name.startswith(".")):
-            if path.is_dir():
+            if is_directory(path):
                 yield from _files(path, depth + 1, doubts)
-            elif path.is_file():
+            elif is_regular_file(path):
                 yield path
             else:
                 raise invalid(path, "this is a broken link or not a regular file")

@@ -13,6 +13,7 @@ from pathlib import Path, PurePosixPath
 from typing import Final
 
 from odradek.apply.document import invalid
+from odradek.base.path_checks import path_exists
 from odradek.toolkit.files.text_file import read_text
 
 LOCK_FILE: Final = "odradek.lock"
@@ -27,7 +28,7 @@ _SUBMODULE_MODE: Final = "160000"
 
 def locked_subfolders(folder: Path) -> set[str]:
     path = folder / LOCK_FILE
-    if not path.is_symlink() and not path.exists():
+    if not path.is_symlink() and not path_exists(path):
         return set()
     subfolders = set()
     for number, line in enumerate(read_text(path, _LOCK_BYTES_MAX, "lock file").split("\n"), 1):

@@ -7,6 +7,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from odradek.base.path_checks import path_exists
+
 PRIVATE: Final = 0o600
 PUBLIC: Final = 0o644
 
@@ -14,7 +16,7 @@ PUBLIC: Final = 0o644
 def replace_credentials(path: Path, text: str, mode: int = PRIVATE) -> None:
     """Write `path` atomically and durably. An existing file keeps its mode, and a symbolic link its target. Raises OSError."""
     path = path.resolve()
-    exists = path.exists()
+    exists = path_exists(path)
     model = (path if exists else path.parent).stat()
     # Several nodes of one machine can renew the same file.
     temporary = path.with_name(f".{path.name}.{os.urandom(8).hex()}")

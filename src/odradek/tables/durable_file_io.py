@@ -15,6 +15,7 @@ from typing import Final, final
 from pyiceberg.io import FileIO, InputFile, OutputFile, OutputStream
 from pyiceberg.typedef import EMPTY_DICT, Properties
 
+from odradek.base.path_checks import path_exists
 from odradek.tables.catalog import LOCAL_SCHEME
 from odradek.tables.durable_files import fsync_path, make_directories
 from odradek.tables.profile_file_io import ProfileFileIO
@@ -55,7 +56,7 @@ class _DurableOutputFile(OutputFile):  # type: ignore[misc]
         return self._path.stat().st_size
 
     def exists(self) -> bool:
-        return self._path.exists()
+        return path_exists(self._path)
 
     def to_input_file(self) -> InputFile:
         return self._as_input

@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+from odradek.base.path_checks import is_directory
+
 
 def fsync_path(path: Path) -> None:
     """Flush a file's content, or a directory's entries."""
@@ -17,7 +19,7 @@ def fsync_path(path: Path) -> None:
 
 def make_directories(path: Path) -> None:
     """Create a directory and its missing parents."""
-    if path.is_dir():
+    if is_directory(path):
         return
     make_directories(path.parent)
     path.mkdir(exist_ok=True)

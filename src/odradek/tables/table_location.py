@@ -21,6 +21,7 @@ from pyiceberg.table.update import SetLocationUpdate
 from pyiceberg.typedef import Identifier
 
 from odradek.base.errors import OdradekError
+from odradek.base.path_checks import path_exists
 from odradek.tables.catalog import CATALOG_FILE, LOCAL_SCHEME, catalog_file
 from odradek.tables.snapshots import HINT_FILE, METADATA_SUFFIX, commit_updates
 
@@ -45,7 +46,7 @@ def check_own_warehouse(table: Table) -> None:
     # The location is WAREHOUSE/NAMESPACE/TABLE.
     warehouse = Path(location).parent.parent
     other_file = warehouse / CATALOG_FILE
-    if other_file.exists() and own_file.exists() and not other_file.samefile(own_file):
+    if path_exists(other_file) and path_exists(own_file) and not other_file.samefile(own_file):
         raise CopiedWarehouse(
             f"the files of the table {'.'.join(table.name())} belong to the warehouse {warehouse}, "
             f"of whose catalog {own_file} is a copy: use an empty warehouse, or remove that warehouse's {CATALOG_FILE} if nothing uses it"

@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from odradek.backup.errors import BackupError, DamagedObject
+from odradek.base.path_checks import path_exists
 from odradek.buckets.bucket import Bucket
 from odradek.buckets.opening import open_bucket
 from odradek.cli.problems import CommandFailed, ExitCode
@@ -68,7 +69,7 @@ def store_address(url: str, store_options: Sequence[str], environment: Mapping[s
 def bucket_of(options: argparse.Namespace, *, may_be_new: bool = False) -> Bucket:
     """This does not contact an object store."""
     folder = folder_of(options.url)
-    if folder is not None and not may_be_new and not folder.exists():
+    if folder is not None and not may_be_new and not path_exists(folder):
         raise CommandFailed(f"the backup's folder {folder} does not exist", help_line="check the path, or mount its volume")
     with backup_failures():
         return open_bucket(store_address(options.url, options.store_option), RealFileSystem())

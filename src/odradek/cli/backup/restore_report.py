@@ -14,6 +14,7 @@ from odradek.backup.reader import ClusterState
 from odradek.backup.restore_plan import RestorePlan
 from odradek.backup.restored_logs import NodeDirectories, replicas_on
 from odradek.base.name_lists import abbreviated
+from odradek.base.path_checks import path_exists
 from odradek.base.units import bytes_text, duration_text
 from odradek.cli.output.status_line import status_line
 from odradek.cli.problems import CommandFailed
@@ -84,7 +85,7 @@ def check_space(nodes: Sequence[NodeDirectories], image: MetadataImage, sizes: M
     paths = [Path(path) for node in nodes for path in node.log_paths]
     available: Counter[int] = Counter()
     for path in paths:
-        existing = next(parent for parent in (path, *path.parents) if parent.exists())
+        existing = next(parent for parent in (path, *path.parents) if path_exists(parent))
         available[existing.stat().st_dev] = nodes[0].filesystem.usable_bytes(str(existing))
     written_bytes = sum(os.path.getsize(file) for path in paths for file in path.glob("*/*.log"))
     available_bytes = available.total() + written_bytes

@@ -13,6 +13,7 @@ import stat
 from collections.abc import Collection
 
 from odradek.backup.format import Origin
+from odradek.base.path_checks import path_exists
 from odradek.cli.backup.restore_target import ConfiguredNode, Target
 from odradek.cli.node.secured_node import reached_by
 from odradek.cli.node.security_folder import complete_folder, current_secret, import_secret, read_secret, security_folder_of
@@ -33,7 +34,7 @@ def check_security(options: argparse.Namespace, target: Target, origin: Origin, 
         _check_settings(options, target, origin, has_acls=has_acls)
         return
     folder = security_folder_of(target.path)
-    existing_id = current_secret(folder).id if folder.authority.exists() else None
+    existing_id = current_secret(folder).id if path_exists(folder.authority) else None
     given_id = None if options.secret is None else read_secret(options.secret).id
     if existing_id is not None and given_id not in (None, existing_id):
         raise CommandFailed(f"{folder.directory} has another secret than {options.secret}", help_line="move that folder away")
@@ -63,7 +64,7 @@ def install_secret(options: argparse.Namespace, target: Target, origin: Origin) 
             import_secret(folder, options.secret)
         elif options.new_secret:
             complete_folder(folder, reached_by(None))
-        secret_id = current_secret(folder).id if folder.authority.exists() else ""
+        secret_id = current_secret(folder).id if path_exists(folder.authority) else ""
     if secret_id or origin.is_secured:
         # A reader of the files would bypass the ACLs.
         private = stat.S_IRWXG | stat.S_IRWXO

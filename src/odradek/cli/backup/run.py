@@ -24,6 +24,7 @@ from odradek.backup.metrics import families
 from odradek.backup.service import BackupService
 from odradek.backup.writer import INTERVAL_MS_DEFAULT, WINDOW_MS_DEFAULT, Settings
 from odradek.base.allocator_tuning import keep_freed_memory
+from odradek.base.path_checks import is_regular_file
 from odradek.base.periodic_collection import periodic_collection
 from odradek.base.prometheus import at_hand
 from odradek.broker.metrics.endpoint import MetricsEndpoint
@@ -86,7 +87,7 @@ def run_service(options: argparse.Namespace, report: Callable[[str], None] | Non
 
 
 def _reject_file(directory: Path) -> None:
-    if directory.is_file():
+    if is_regular_file(directory):
         raise CommandFailed(f"{directory} is a file, and a backup needs a folder", code=ExitCode.WRONG_USAGE)
 
 

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from odradek.base.install_hint import install_command
+from odradek.base.path_checks import path_exists
 from odradek.cli.common.durations import span_type
 from odradek.cli.common.password_input import add_password_arguments, given_password
 from odradek.cli.node.security_folder import SecurityFolder
@@ -73,11 +74,11 @@ def run(options: argparse.Namespace) -> int:
     hosts = list(dict.fromkeys(host for some in options.host for host in some))
     folder, now = SecurityFolder(options.dir.absolute()), datetime.datetime.now(datetime.UTC)
     file, store = (folder.directory / f"{options.name}.{ending}" for ending in ("pem", "p12"))
-    if not options.replace and (file.exists() or (options.pkcs12 and store.exists())):
+    if not options.replace and (path_exists(file) or (options.pkcs12 and path_exists(store))):
         raise CommandFailed(f"certificate {file} already exists", help_line="add --replace to renew it, or choose another name")
     contents: dict[Path, str | bytes] = {}
     try:
-        if not folder.authority.exists():
+        if not path_exists(folder.authority):
             key, trusted = new_authority(now)
             contents = {folder.authority: key + trusted, folder.certificate: trusted}
         authority = contents.get(folder.authority) or folder.authority.read_text()

@@ -17,6 +17,7 @@ from typing import Final
 
 from odradek.base.identifiers import random_uuid, uuid_to_text
 from odradek.base.name_lists import abbreviated
+from odradek.base.path_checks import path_exists
 from odradek.cli.cluster.rebuild_steps import check_clock, install, kept_node_ids, partition_lines, read_adopted, settings_of
 from odradek.cli.cluster.survivors import Survivor, new_voter, open_survivors
 from odradek.cli.common.cluster_command import add_change_arguments
@@ -73,7 +74,7 @@ def run(options: argparse.Namespace) -> int:
         if cluster_id is None:
             raise CommandFailed(f"{options.snapshot} is not the snapshot of a fork", help_line="use `odradek cluster rebuild --snapshot`")
         _check_outside_systems(image, has_own_stores=options.own_stores)
-        if settings is None and _was_secured(copies[0]) and not security_folder_of(root).authority.exists():
+        if settings is None and _was_secured(copies[0]) and not path_exists(security_folder_of(root).authority):
             print(f"warning: the original is secured, but {security_folder_of(root).directory} is missing; start the copy with --secure")
         if options.dry_run:
             print("dry run: nothing was changed")
@@ -168,7 +169,7 @@ def _change_identity(root: Path, identities: dict[Path, MetaProperties], cluster
             (directory / LOCATION_FILE).unlink(missing_ok=True)
             if description is not None:
                 (directory / JOINED_PROPERTIES).unlink(missing_ok=True)
-            elif (directory / JOINED_PROPERTIES).exists():
+            elif path_exists(directory / JOINED_PROPERTIES):
                 Membership(directory, {NODE_ID.name: str(identity.node_id)}).remember()
                 copy_owner(directory, directory / JOINED_PROPERTIES)
         member_file_of(root).unlink(missing_ok=True)

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from odradek.base.errors import CorruptRecords
+from odradek.base.path_checks import path_exists
 from odradek.broker.quorum.machine_name import registered_endpoints
 from odradek.broker.quorum.stopped_node import StoredMetadata, read_stored_metadata
 from odradek.broker.quorum.voters import local_voter
@@ -51,7 +52,7 @@ def _open(directory: Path, locks: ExitStack, running_help: str) -> Survivor:
     filesystem = RealFileSystem()
     try:
         # A lock file that root created would keep the node's user from starting it.
-        if (directory / LOCK_FILE).exists():
+        if path_exists(directory / LOCK_FILE):
             if (lock := filesystem.lock(str(directory / LOCK_FILE))) is None:
                 raise CommandFailed(f"a node is running in {directory}", help_line=running_help)
             locks.callback(lock.release)

@@ -9,6 +9,7 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import Any, Final, Protocol, TypeVar
 
+from odradek.base.path_checks import is_regular_file
 from odradek.base.structured_log import ROOT_LOGGER_NAME, LogFormat, configure, set_level
 from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS, add_bootstrap_arguments, settings_for
@@ -85,7 +86,7 @@ def _imported(text: str, kind: type[P]) -> P:
     source, _, name = text.partition(":")
     if not is_program(text) and not all(map(str.isidentifier, source.split("."))):
         raise CommandFailed(f"{text!r} is not a program", help_line=f"write {_FORMS}", code=ExitCode.WRONG_USAGE)
-    if source.endswith(".py") and not Path(source).is_file():
+    if source.endswith(".py") and not is_regular_file(Path(source)):
         raise CommandFailed(f"the file {source} does not exist")
     try:
         with intercepting_run():

@@ -14,6 +14,7 @@ from types import ModuleType
 from typing import Final
 
 from odradek.base.interpreted import PACKAGE_DIRECTORY
+from odradek.base.path_checks import is_regular_file
 
 _LINES_SHOWN_MAX: Final = 8
 # Aligns a line with the first one, which follows the label of an error's cause.
@@ -58,7 +59,7 @@ def _needs_package(path: Path, package: str) -> bool:
 def import_root(path: Path) -> Path:
     """The directory that contains a file's outermost package, or else the file."""
     root = path.parent
-    while root.name.isidentifier() and (root / "__init__.py").is_file():
+    while root.name.isidentifier() and is_regular_file(root / "__init__.py"):
         root = root.parent
     return root
 

@@ -17,6 +17,7 @@ from typing import Final, final
 from odradek.base.child_process import ChildProcess, describe_exit
 from odradek.base.install_hint import install_command
 from odradek.base.own_program import own_program
+from odradek.base.path_checks import is_directory, is_regular_file
 from odradek.base.stop_signals import stop_signals
 from odradek.cli.common.program_import import import_root
 from odradek.cli.problems import CommandFailed, ExitCode
@@ -43,12 +44,12 @@ def _source_directories(source: str) -> list[Path]:
     """The working directory if the program is in it, because a program can import from there. Otherwise the program's package."""
     here = Path.cwd()
     if source.endswith(".py"):
-        if not Path(source).is_file():
+        if not is_regular_file(Path(source)):
             raise CommandFailed(f"the file {source} does not exist")
         found = [import_root(Path(source).resolve())]
     else:
         top_level = source.partition(".")[0]
-        is_here = not top_level.isidentifier() or (here / top_level).is_dir() or (here / f"{top_level}.py").is_file()
+        is_here = not top_level.isidentifier() or is_directory(here / top_level) or is_regular_file(here / f"{top_level}.py")
         spec = None if is_here else importlib.util.find_spec(top_level)
         if spec is None:
             return [here]

@@ -24,6 +24,7 @@ from typing import Any, Final, final
 import httpx
 
 import odradek.sql
+from odradek.base.path_checks import path_exists
 from odradek.cli.demo import product_database
 from odradek.cli.demo.billing import DEAD_LETTERS, PAYMENTS, Billing
 from odradek.cli.demo.servers import Addresses
@@ -164,7 +165,7 @@ class Shop:
         await self._has_schema.wait()
         await asyncio.to_thread(self._execute, STATEMENTS)
         await self.billing.wait_for_dead_letter()
-        while not (self.oversized_file.exists() and self.oversized_file.stat().st_size):
+        while not (path_exists(self.oversized_file) and self.oversized_file.stat().st_size):
             await asyncio.sleep(POLL_S)
         while not await asyncio.to_thread(self._execute, SHELF_QUERY):
             await asyncio.sleep(POLL_S)

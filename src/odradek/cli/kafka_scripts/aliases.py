@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 from typing import Final
 
+from odradek.base.path_checks import path_exists
 from odradek.cli.kafka_scripts.script import SCRIPTS
 from odradek.cli.problems import CommandFailed, ExitCode
 
@@ -28,7 +29,7 @@ def run(options: argparse.Namespace) -> int:
         directory.mkdir(parents=True, exist_ok=True)
         for name in SCRIPTS:
             file = directory / f"{name}.sh"
-            if file.exists() and _text(name) != file.read_text(errors="replace"):
+            if path_exists(file) and _text(name) != file.read_text(errors="replace"):
                 raise CommandFailed(f"{file} already exists and was not written by odradek", help_line="choose another directory")
             file.write_text(_text(name))
             file.chmod(_EXECUTABLE)

@@ -7,6 +7,7 @@ from collections import Counter
 from pathlib import Path
 from typing import Final
 
+from odradek.base.path_checks import is_directory, is_regular_file
 from odradek.cli.problems import CommandFailed
 
 _SEGMENT_SUFFIX: Final = ".log"
@@ -21,7 +22,7 @@ def segments_in(directory: Path) -> tuple[list[Path], str]:
     """
     files = sorted(directory.iterdir())
     # File names are zero-padded offsets, so name order is log order.
-    segments = [path for path in files if path.suffix == _SEGMENT_SUFFIX and path.is_file()]
+    segments = [path for path in files if path.suffix == _SEGMENT_SUFFIX and is_regular_file(path)]
     if not segments:
         raise _no_segments(directory, files)
     # Count the files that are named after an offset by suffix.
@@ -30,7 +31,7 @@ def segments_in(directory: Path) -> tuple[list[Path], str]:
 
 
 def _no_segments(directory: Path, files: list[Path]) -> CommandFailed:
-    partitions = [path for path in files if path.is_dir() and any(path.glob(f"*{_SEGMENT_SUFFIX}"))]
+    partitions = [path for path in files if is_directory(path) and any(path.glob(f"*{_SEGMENT_SUFFIX}"))]
     if not partitions:
         return CommandFailed(f"{directory} contains no segments", help_line="specify a partition directory or a file")
     # Internal topics come last.

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Final
 
 from odradek.base.errors import OdradekError
+from odradek.base.path_checks import is_directory
 from odradek.base.quick_dataclass import dataclass
 from odradek.cli.log.directory import segments_in
 from odradek.cli.output.report import add_output_argument
@@ -101,7 +102,7 @@ def _files_of(named: Iterable[Path]) -> list[Path]:
     """Expand each directory to its segments, and report the skipped files on stderr."""
     paths: list[Path] = []
     for path in named:
-        if not path.is_dir():
+        if not is_directory(path):
             paths.append(path)
             continue
         try:

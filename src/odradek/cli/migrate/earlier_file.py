@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from odradek.base.path_checks import path_exists
 from odradek.cli.migrate.broker_file import read_broker_file
 from odradek.migration.findings import Findings
 from odradek.migration.plan import NodePlan
@@ -11,7 +12,7 @@ from odradek.migration.plan import NodePlan
 
 def check_earlier_file(path: Path, node: NodePlan, findings: Findings, *, is_dry_run: bool) -> None:
     """Compare the node's new settings with the file at `path`. Values are not shown: they may be secret."""
-    if not path.exists() or any(directory.has_run_kraft for directory in node.directories):
+    if not path_exists(path) or any(directory.has_run_kraft for directory in node.directories):
         return
     earlier, new = read_broker_file(path), node.properties
     changed = ", ".join(name for name in sorted({*earlier, *new}) if earlier.get(name) != new.get(name))

@@ -15,6 +15,7 @@ from typing import Final
 from odradek.base.clock import SystemClock
 from odradek.base.errors import SettingError
 from odradek.base.install_hint import install_command
+from odradek.base.path_checks import path_exists
 from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.password_input import add_password_arguments, given_password
 from odradek.cli.migrate.broker_file import read_broker_file
@@ -171,7 +172,7 @@ def _write_files(options: argparse.Namespace, plan: Plan) -> list[Path]:
         if any(directory.has_run_kraft or (options.dry_run and directory.journal) for directory in node.directories):
             continue
         path = _new_path(options, old, node)
-        if path.exists() and not path.read_bytes().startswith(_HEADER.encode()):
+        if path_exists(path) and not path.read_bytes().startswith(_HEADER.encode()):
             raise CommandFailed(f"{path} exists and was not written by this command", help_line="move it away, or pass --output-dir")
         path.parent.mkdir(parents=True, exist_ok=True)
         if not os.access(path.parent, os.W_OK):

@@ -14,6 +14,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+from odradek.base.path_checks import path_exists
 from odradek.broker.authentication.own_clients import own_client_settings
 from odradek.broker.quorum.machine_name import registered_endpoints
 from odradek.cli.node.advertise import has_advertised_listener, with_advertised
@@ -134,7 +135,7 @@ def _load(options: argparse.Namespace, properties: Mapping[str, str], position: 
 
 def _may_create_secret(options: argparse.Namespace, planned: Mapping[str, str]) -> bool:
     """The first machine of a new cluster creates the secret that the others get. If one of them serves, the cluster is not new."""
-    if options.secret is not None and options.secret.exists():
+    if options.secret is not None and path_exists(options.secret):
         return False
     first, *others = options.join
     return _own_entry(options.join, _load(options, planned)) == first and not asyncio.run(listening_nodes(others))

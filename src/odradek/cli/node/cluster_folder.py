@@ -17,6 +17,7 @@ from typing import Final
 
 from odradek.base.clock import SystemClock
 from odradek.base.identifiers import random_uuid, uuid_to_text
+from odradek.base.path_checks import path_exists
 from odradek.base.quick_dataclass import dataclass
 from odradek.broker.formatting import HARMLESS_NAMES, FormatRequest, InitialQuorum, format_directories
 from odradek.broker.quorum.voters import initial_voters
@@ -62,7 +63,7 @@ def described_cluster(folder: Path) -> ClusterDescription | None:
         CommandFailed: `cluster.properties` is invalid.
     """
     file = folder / CLUSTER_PROPERTIES
-    if not file.exists():
+    if not path_exists(file):
         return None
     properties = read_properties_file(file).properties
     if not properties.get(_NODES, "").isdecimal() or not properties.get(_CLUSTER_ID):
@@ -104,7 +105,7 @@ def refuse_other_data(folder: Path, node_count: int) -> None:
     if found is not None:
         _refuse_other_size(folder, found, node_count, beside)
         return
-    if (folder / META_PROPERTIES).exists():
+    if path_exists(folder / META_PROPERTIES):
         raise CommandFailed(
             f"{folder} has the data of a single node",
             help_line=f"restart it with `odradek up --data {shlex.quote(str(folder))}`, which other nodes can join (--join), or {beside}",
@@ -125,7 +126,7 @@ def _refuse_other_size(folder: Path, found: ClusterDescription, node_count: int,
     go_on = f"`odradek up --nodes {size} --data {shlex.quote(str(folder))}`"
     if node_count != size and found.controllers is None and not found.has_joined:
         raise CommandFailed(what, why="an earlier version created it with static voters", help_line=f"restart it with {go_on}, or {beside}")
-    left = [node_directory(node_id) for node_id in range(node_count + 1, size + 1) if (folder / node_directory(node_id)).exists()]
+    left = [node_directory(node_id) for node_id in range(node_count + 1, size + 1) if path_exists(folder / node_directory(node_id))]
     if left:
         drained = "ID..." if found.has_joined else " ".join(str(node_id) for node_id in range(node_count + 1, size + 1))
         raise CommandFailed(
@@ -145,11 +146,11 @@ def format_nodes(folder: Path, settings_by_node: Mapping[int, Settings], only: C
     """
     cluster = described_cluster(folder)
     node_ids = list(settings_by_node)
-    missing = [node_id for node_id in node_ids if not (folder / node_directory(node_id) / META_PROPERTIES).exists()]
-    has_run = any(Path(metadata_log_directory(str(folder / node_directory(node_id))), QUORUM_STATE).exists() for node_id in node_ids)
+    missing = [node_id for node_id in node_ids if not path_exists(folder / node_directory(node_id) / META_PROPERTIES)]
+    has_run = any(path_exists(Path(metadata_log_directory(str(folder / node_directory(node_id))), QUORUM_STATE)) for node_id in node_ids)
     former_ids = node_ids if cluster is None else node_ids[: cluster.nodes_count]
     lost = [node_id for node_id in missing if node_id in former_ids] if has_run else []
-    if len(lost) * 2 >= len(former_ids) and not (folder / _REBUILT).exists():
+    if len(lost) * 2 >= len(former_ids) and not path_exists(folder / _REBUILT):
         raise CommandFailed(
             f"{folder} lacks the data of {len(lost)} of {len(former_ids)} nodes: {', '.join(map(node_directory, lost))}",
             why="the remaining nodes are not a majority, and data held only by the missing nodes is lost",

@@ -14,6 +14,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
+from odradek.base.path_checks import path_exists
 from odradek.broker.authentication.own_clients import own_client_settings
 from odradek.broker.loopback import dialable
 from odradek.cli.node.companion_choice import chosen_ports, default_postgres_port
@@ -154,7 +155,7 @@ def _registry_login(prefix: str, options: argparse.Namespace, logins: SecurityFo
 
 
 def _has_acls(options: argparse.Namespace, logins: SecurityFolder | None) -> bool:
-    return bool(options.kafka_acls) or (logins is not None and options.users is None and not logins.users.exists())
+    return bool(options.kafka_acls) or (logins is not None and options.users is None and not path_exists(logins.users))
 
 
 def _access_words(options: argparse.Namespace, settings: Settings, logins: SecurityFolder | None) -> list[str]:
@@ -178,7 +179,7 @@ def _check_acls(settings: Settings, login: Mapping[str, str], logins: SecurityFo
         raise CommandFailed(
             "--kafka-acls needs an authorizer, and SASL on the inter-broker listener", help_line="add --secure", code=ExitCode.WRONG_USAGE
         )
-    if logins is not None and logins.users.exists():
+    if logins is not None and path_exists(logins.users):
         # Otherwise a start without the flag would admit the file's users again, and stop every team's connectors and queries.
         unused = logins.users.rename(logins.users.with_suffix(".json.unused"))
         log.warning("Kafka's users and ACLs now govern the services, also without --kafka-acls", extra={"users_file": str(unused)})

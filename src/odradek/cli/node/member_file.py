@@ -11,6 +11,7 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, final
 
+from odradek.base.path_checks import path_exists
 from odradek.base.quick_dataclass import dataclass
 from odradek.broker.ready_report import ReadyReport
 from odradek.cli.node.properties import read_properties_file
@@ -53,7 +54,7 @@ def member_file_of(data: Path) -> Path:
 def read_member_file(data: Path) -> KnownCluster | None:
     """The cluster of the machine with this data directory. Raises CommandFailed if the file is unreadable or incomplete."""
     path = member_file_of(data)
-    if not path.exists():
+    if not path_exists(path):
         return None
     properties = read_properties_file(path).properties
     if not properties.get(_CLUSTER_ID) or _PEERS not in properties:
@@ -66,7 +67,7 @@ def write_member_file(data: Path, known: KnownCluster) -> None:
     path = member_file_of(data)
     content = f"{_CLUSTER_ID}={known.cluster_id}\n{_PEERS}={','.join(known.peers)}\n".encode()
     try:
-        if not path.exists() or path.read_bytes() != content:
+        if not path_exists(path) or path.read_bytes() != content:
             RealFileSystem().replace(str(path), content, sync=True)
     except OSError as error:
         log.warning(

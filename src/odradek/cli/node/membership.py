@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from odradek.base.errors import Misuse
+from odradek.base.path_checks import path_exists
 from odradek.base.quick_dataclass import dataclass
 from odradek.broker.ready_report import ReadyReport
 from odradek.cli.node.machine_addresses import is_this_machine
@@ -74,7 +75,7 @@ class Membership:
             RealFileSystem().replace(str(path), "".join(lines).encode(), sync=True)
         except OSError:
             # A member must also start on a full disk. Its earlier settings still lead to the cluster.
-            if not path.exists():
+            if not path_exists(path):
                 raise
 
 
@@ -98,7 +99,7 @@ def membership_of(options: argparse.Namespace, file: Mapping[str, str], assignme
 
 def stored_membership(directory: Path) -> Membership:
     kept = directory / JOINED_PROPERTIES
-    return Membership(directory, read_properties_file(kept).properties if kept.exists() else {})
+    return Membership(directory, read_properties_file(kept).properties if path_exists(kept) else {})
 
 
 def directory_of(properties: Mapping[str, str]) -> Path:

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
+from odradek.base.path_checks import path_exists
 from odradek.base.quick_dataclass import dataclass
 
 # TCP_LISTEN in the kernel's numbering (include/net/tcp_states.h).
@@ -71,7 +72,7 @@ def _open_files(process: Path) -> Iterator[str]:
 def _log_directories(targets: Iterable[str]) -> Iterator[str]:
     """An Odradek or Apache Kafka node keeps a `.lock` file open in each log directory."""
     for path in map(Path, targets):
-        if path.name == ".lock" and (path.parent / "meta.properties").exists():
+        if path.name == ".lock" and path_exists(path.parent / "meta.properties"):
             yield str(path.parent)
 
 

@@ -17,6 +17,7 @@ from typing import Final, final
 
 from odradek.base.identifiers import ZERO_UUID
 from odradek.base.machines import machine_of
+from odradek.base.path_checks import path_exists
 from odradek.broker.authentication.own_clients import controller_client_settings, own_client_settings
 from odradek.cli.cluster.status import SILENT_MS_MIN
 from odradek.cli.common.chosen_cluster import connector_with
@@ -106,7 +107,7 @@ class _Candidate:
 
     async def run(self) -> None:
         releasing = asyncio.create_task(release_node_id(self._admin, self._node_id))
-        if growth_marker(self._settings).exists():
+        if path_exists(growth_marker(self._settings)):
             self._raising = asyncio.create_task(raise_replication(self._admin, self._settings))
         failures_count = 0
         while True:

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final, NoReturn
 
 from odradek.base.errors import SettingError
+from odradek.base.path_checks import path_exists
 from odradek.cli.node.machine_addresses import machine_addresses
 from odradek.cli.node.security_folder import USER, SecurityFolder, complete_folder, security_folder_of
 from odradek.cli.problems import CommandFailed, ExitCode
@@ -41,7 +42,7 @@ OWN_SETTINGS: Final = (
 def is_secured(properties: Mapping[str, str], data: Path, *, is_asked: bool) -> bool:
     """Whether `secured` applies: with `--secure`, and afterwards until the folder is removed or `properties` fully replace it."""
     folder = security_folder_of(data)
-    was_secured = any(path.exists() for path in (folder.authority, folder.secrets, folder.node))
+    was_secured = any(path_exists(path) for path in (folder.authority, folder.secrets, folder.node))
     return is_asked or (was_secured and not _has_own_security(properties))
 
 
@@ -126,7 +127,7 @@ def check_folder_of_member(data: Path) -> None:
         CommandFailed: the folder is missing.
     """
     folder = security_folder_of(data)
-    if not folder.authority.exists() or not folder.secrets.exists():
+    if not path_exists(folder.authority) or not path_exists(folder.secrets):
         raise CommandFailed(
             f"this node has no credentials for the cluster: {folder.directory} is missing",
             help_line="copy DATA.security/cluster.secret from another node, and pass it with --secret FILE",

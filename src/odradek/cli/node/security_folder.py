@@ -17,6 +17,7 @@ from typing import Final
 
 from odradek.base.errors import Misuse
 from odradek.base.install_hint import install_command
+from odradek.base.path_checks import path_exists
 from odradek.base.quick_dataclass import dataclass
 from odradek.cli.problems import CommandFailed
 from odradek.config.properties import format_properties
@@ -139,11 +140,11 @@ def import_secret(folder: SecurityFolder, path: Path) -> None:
     Raises:
         CommandFailed: the file is unusable, or the folder belongs to another cluster.
     """
-    if folder.authority.exists() and not os.path.exists(path):
+    if path_exists(folder.authority) and not os.path.exists(path):
         return
     secret = read_secret(path)
     try:
-        if folder.authority.exists():
+        if path_exists(folder.authority):
             if not _is_known(folder, secret):
                 raise CommandFailed(
                     f"{folder.directory} has the credentials of another cluster than {path}",
@@ -180,20 +181,20 @@ def current_secret(folder: SecurityFolder) -> ClusterSecret:
 
 
 def retired_ids(folder: SecurityFolder) -> set[str]:
-    return set(folder.retired_secrets.read_text(encoding="utf-8").split()) if folder.retired_secrets.exists() else set()
+    return set(folder.retired_secrets.read_text(encoding="utf-8").split()) if path_exists(folder.retired_secrets) else set()
 
 
 def install_next_secret(folder: SecurityFolder) -> None:
     """Complete the switch that `odradek cluster secret use` has started, if there is one."""
-    if not (folder.previous_secret.exists() and folder.next_secret.exists()):
+    if not (path_exists(folder.previous_secret) and path_exists(folder.next_secret)):
         return
     from odradek.security.self_signed import reissued
 
     secret = read_secret(folder.next_secret)
-    if folder.users.exists():
+    if path_exists(folder.users):
         _change_in_users_file(folder.users, secret.admin_password)
     _store(folder, secret)
-    if folder.node.exists():
+    if path_exists(folder.node):
         now = datetime.datetime.now(datetime.UTC)
         replace_credentials(folder.node, reissued(folder.node.read_bytes(), secret.authority.encode(), now))
     _export_secret(folder)
@@ -203,12 +204,14 @@ def install_next_secret(folder: SecurityFolder) -> None:
 def set_trusted_certificates(folder: SecurityFolder, certificates: str) -> None:
     replace_credentials(folder.certificate, certificates, PUBLIC)
     # The client configuration embeds them.
-    _write_client_properties(folder, read_user_password(folder) if folder.properties.exists() else secrets.token_urlsafe(PASSWORD_BYTES))
+    _write_client_properties(
+        folder, read_user_password(folder) if path_exists(folder.properties) else secrets.token_urlsafe(PASSWORD_BYTES)
+    )
 
 
 def _is_known(folder: SecurityFolder, secret: ClusterSecret) -> bool:
     """Whether `secret` belongs to the folder's cluster. A machine's `--secret` may still name the copy that it joined with."""
-    rotating = [read_secret(path).id for path in (folder.next_secret, folder.previous_secret) if path.exists()]
+    rotating = [read_secret(path).id for path in (folder.next_secret, folder.previous_secret) if path_exists(path)]
     return folder.authority.read_bytes() == secret.authority.encode() or secret.id in (*rotating, *retired_ids(folder))
 
 
@@ -222,7 +225,7 @@ def _store(folder: SecurityFolder, secret: ClusterSecret) -> None:
 def _export_secret(folder: SecurityFolder) -> None:
     """Bring `cluster.secret` up to date. A node also runs from a read-only folder, which then lacks the file."""
     content = current_secret(folder).text()
-    is_current = folder.cluster_secret.exists() and folder.cluster_secret.read_bytes() == content.encode()
+    is_current = path_exists(folder.cluster_secret) and folder.cluster_secret.read_bytes() == content.encode()
     if not is_current and os.access(folder.directory, os.W_OK):
         replace_credentials(folder.cluster_secret, content)
 
@@ -235,7 +238,7 @@ def _renew_certificates(folder: SecurityFolder, hosts: Sequence[str]) -> None:
             "--secure creates a certificate, which needs a library that is not installed", help_line=install_command("security")
         ) from error
     now = datetime.datetime.now(datetime.UTC)
-    is_new = not folder.authority.exists()
+    is_new = not path_exists(folder.authority)
     if is_new:
         key, certificate = new_authority(now)
         set_trusted_certificates(folder, certificate)
@@ -245,7 +248,7 @@ def _renew_certificates(folder: SecurityFolder, hosts: Sequence[str]) -> None:
             f"{folder.directory} cannot be used: its CA expired on {expiry:%Y-%m-%d}",
             help_line="check this machine's clock, or replace the CA with the steps of `odradek cluster secret` and --force",
         )
-    if is_new or not folder.node.exists() or not is_good(folder.node.read_bytes(), hosts, now):
+    if is_new or not path_exists(folder.node) or not is_good(folder.node.read_bytes(), hosts, now):
         replace_credentials(folder.node, "".join(issued(folder.authority.read_bytes(), hosts, now)))
 
 
@@ -272,7 +275,7 @@ def _write_client_properties(folder: SecurityFolder, password: str) -> None:
 
 
 def _node_secrets(folder: SecurityFolder) -> tuple[str, str]:
-    if not folder.secrets.exists():
+    if not path_exists(folder.secrets):
         made = {name: secrets.token_urlsafe(PASSWORD_BYTES) for name in (NODE_PASSWORD, TOKEN_SECRET)}
         replace_credentials(folder.secrets, format_properties(made))
     found = _properties(folder.secrets)
@@ -288,10 +291,10 @@ def change_user_password(folder: SecurityFolder, password: str) -> None:
     if not password.isascii() or not password.isprintable() or any(one in password for one in ('"', "\\", "${")):
         raise CommandFailed("this password goes into a JAAS entry, so it must be printable ASCII without double quotes, backslashes or ${")
     try:
-        if folder.users.exists():
+        if path_exists(folder.users):
             _change_in_users_file(folder.users, password)
         _write_client_properties(folder, password)
-        if folder.cluster_secret.exists():
+        if path_exists(folder.cluster_secret):
             _export_secret(folder)
     except (OSError, ValueError) as error:
         raise CommandFailed(f"the password in {folder.directory} cannot be changed: {error}") from error

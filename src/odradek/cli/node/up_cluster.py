@@ -14,6 +14,7 @@ from functools import partial
 from pathlib import Path
 
 from odradek.base.errors import StartRefused
+from odradek.base.path_checks import path_exists
 from odradek.base.structured_log import LogFormat
 from odradek.broker.metrics.address import MetricsAddress
 from odradek.broker.ready_report import ReadyReport
@@ -165,7 +166,7 @@ def _on_local_node_ready(folder: Path, settings_by_node: Mapping[int, Settings],
         return
     settings = settings_by_node[1]
     keep_member_file(folder, settings, settings_by_node.keys(), report)
-    if len(settings_by_node) >= FULL_REPLICATION_FACTOR and growth_marker(settings).exists():
+    if len(settings_by_node) >= FULL_REPLICATION_FACTOR and path_exists(growth_marker(settings)):
         # Loads the admin client, which other starts do not need.
         from odradek.cli.node.quorum_growth import raise_replication_beside
 

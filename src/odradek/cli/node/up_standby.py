@@ -14,6 +14,7 @@ from pathlib import Path
 
 from odradek.base.errors import CorruptRecords
 from odradek.base.identifiers import REMOTE_LOG_METADATA_TOPIC
+from odradek.base.path_checks import path_exists
 from odradek.broker.quorum.stopped_node import read_stored_metadata
 from odradek.cli.common.chosen_cluster import failure_of
 from odradek.cli.node.security_folder import import_secret, security_folder_of
@@ -81,7 +82,7 @@ def _stored_image(directories: Sequence[Path]) -> MetadataImage:
     images = [EMPTY_IMAGE]
     for directory in directories:
         try:
-            if (directory / META_PROPERTIES).exists():
+            if path_exists(directory / META_PROPERTIES):
                 images.append(read_stored_metadata(RealFileSystem(), str(directory)).image)
         except (OSError, CorruptRecords) as error:
             # The node reports or repairs the damage, and its controller never converts a cluster that has topics.

@@ -13,6 +13,7 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Final
 
+from odradek.base.path_checks import is_directory
 from odradek.cli.common.chosen_registry import add_registry_arguments, chosen_registry
 from odradek.cli.common.cluster_command import add_change_arguments, is_wanted, not_wanted
 from odradek.cli.output.junit import TestCase, write_junit
@@ -115,7 +116,7 @@ def _exported(registry: RegistryClient, options: argparse.Namespace) -> Report:
     if isinstance(subjects, Refusal):
         raise CommandFailed(f"the subjects cannot be read: {subjects}")
     folder: Path = options.folder
-    there = {path.name for path in schema_files(folder)} if folder.is_dir() else set()
+    there = {path.name for path in schema_files(folder)} if is_directory(folder) else set()
     result = "would be written" if options.dry_run else "written"
     rows: list[dict[str, object]] = []
     for subject in sorted(subjects):

@@ -7,6 +7,7 @@ import textwrap
 import time
 from pathlib import Path
 
+from odradek.base.path_checks import is_directory
 from odradek.cli.problems import ExitCode
 
 
@@ -25,7 +26,7 @@ def run(options: argparse.Namespace) -> int:
         functions = Functions()
         functions.load_folder(options.functions)
     passed = failed = 0
-    for path in (each for given in options.files for each in (sorted(given.rglob("*.sql")) if given.is_dir() else [given])):
+    for path in (each for given in options.files for each in (sorted(given.rglob("*.sql")) if is_directory(given) else [given])):
         try:
             for outcome in run_file(path, functions, time.time_ns() // 1_000_000):
                 if outcome.failure is None:

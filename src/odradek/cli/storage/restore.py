@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
+from odradek.base.path_checks import is_directory, path_exists
 from odradek.base.restored_history import EPOCH_JUMP_MIN, GENERATION_MAX, generation_at
 from odradek.base.units import bytes_text, duration_text
 from odradek.cli.common.cluster_command import add_change_arguments
@@ -103,7 +104,7 @@ def _generation(plan: Sequence[DirectoryRestore]) -> int:
 def _announce(restore: DirectoryRestore) -> None:
     """Print what the copy will do. Raises CommandFailed if it does not fit on the disk."""
     size, replaced = restore.size_of(restore.backup), restore.size_of(restore.target)
-    free = shutil.disk_usage(next(one for one in (restore.target, *restore.target.parents) if one.exists())).free
+    free = shutil.disk_usage(next(one for one in (restore.target, *restore.target.parents) if path_exists(one))).free
     if size > free + replaced:
         raise CommandFailed(f"{restore.backup} needs {bytes_text(size)}, but {restore.target} has space for {bytes_text(free + replaced)}")
     print(f"{restore.backup} ({bytes_text(size)}) replaces {restore.target} ({bytes_text(replaced)})")
@@ -136,7 +137,7 @@ def _replace(restore: DirectoryRestore) -> None:
 
 
 def _is_directory(path: Path) -> bool:
-    return path.is_dir() and not path.is_symlink()
+    return is_directory(path) and not path.is_symlink()
 
 
 def _sync(path: Path) -> None:

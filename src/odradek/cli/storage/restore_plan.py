@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, NoReturn, final
 
+from odradek.base.path_checks import path_exists
 from odradek.broker.formatting import HARMLESS_NAMES
 from odradek.broker.quorum.stored_levels import require_supported_levels
 from odradek.cli.node.cluster_folder import CLUSTER_PROPERTIES
@@ -34,7 +35,7 @@ class DirectoryRestore:
     def entries(self, root: Path) -> Iterator[Path]:
         """Everything to copy from the backup, or to delete from the target. A directory precedes its content."""
         tops = {root, *(root / one for one in self.logs)}
-        for parent, directories, files in os.walk(root, onerror=_raise) if root.exists() else ():
+        for parent, directories, files in os.walk(root, onerror=_raise) if path_exists(root) else ():
             kept = KEPT_NAMES if Path(parent) in tops else frozenset()
             directories[:] = sorted(set(directories) - kept)
             yield from (path for name in (*directories, *sorted(set(files) - kept)) if (path := Path(parent, name)) not in tops)
@@ -46,7 +47,7 @@ class DirectoryRestore:
 
 def log_directories_in(root: Path) -> list[Path]:
     """The relative paths of the log directories: `root` itself, or the nodes of a cluster that `odradek up` runs."""
-    pattern = f"*/{META_PROPERTIES}" if (root / CLUSTER_PROPERTIES).exists() else META_PROPERTIES
+    pattern = f"*/{META_PROPERTIES}" if path_exists(root / CLUSTER_PROPERTIES) else META_PROPERTIES
     return sorted(path.parent.relative_to(root) for path in root.glob(pattern))
 
 
@@ -74,7 +75,7 @@ def _checked(restore: DirectoryRestore, node_id: int | None, *, has_metadata: bo
     filesystem = RealFileSystem()
     if not restore.logs:
         raise CommandFailed(f"{restore.backup} is not a copy of a data directory", why=f"it has no {META_PROPERTIES}")
-    is_ours = log_directories_in(restore.target) or any((restore.target / one / RESTORE_MARKER).exists() for one in restore.logs)
+    is_ours = log_directories_in(restore.target) or any(path_exists(restore.target / one / RESTORE_MARKER) for one in restore.logs)
     if not is_ours and any(restore.entries(restore.target)):
         raise CommandFailed(f"{restore.target} is neither empty nor a data directory", help_line="check the path, or empty the directory")
     for relative in restore.logs:

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
+from odradek.base.path_checks import is_directory
 from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, failed, is_wanted, not_wanted
 from odradek.cli.common.offset_argument import offset_argument, print_zone_notes
 from odradek.cli.common.program import add_program_arguments, is_program
@@ -125,7 +126,7 @@ def locked_state(directory: Path | None, locks: ExitStack, action: str = "reset"
 
     found = []
     for path in sorted(directory.glob("instance-*")):
-        if not re.fullmatch(r"instance-[0-9]+", path.name) or path.is_symlink() or not path.is_dir():
+        if not re.fullmatch(r"instance-[0-9]+", path.name) or path.is_symlink() or not is_directory(path):
             continue
         if (locked := try_lock(path)) is None:
             raise CommandFailed(f"cannot {action} {directory.name}: a running instance uses {path}", help_line="stop it first")

@@ -6,6 +6,7 @@ import argparse
 import shlex
 from pathlib import Path
 
+from odradek.base.path_checks import path_exists
 from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, is_wanted, not_wanted
 from odradek.cli.common.password_input import add_password_arguments, given_password
 from odradek.cli.node.security_folder import USER, change_user_password, security_folder_of
@@ -55,7 +56,7 @@ def _change_in_folder(options: argparse.Namespace) -> int:
     folder = security_folder_of(options.data.absolute())
     if options.user != USER or options.mechanism is not None:
         raise CommandFailed(f"--data changes only the PLAIN password of {USER}", code=ExitCode.WRONG_USAGE)
-    if not folder.properties.exists():
+    if not path_exists(folder.properties):
         raise CommandFailed(f"{folder.properties} does not exist", help_line="pass the --data directory of `odradek up --secure`")
     notes = []
     if not options.dry_run:

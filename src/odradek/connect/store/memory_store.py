@@ -10,6 +10,7 @@ from typing import final
 
 from odradek.base.errors import StartRefused
 from odradek.base.json_value import compact_json
+from odradek.base.path_checks import path_exists
 from odradek.connect.core.configs import Written
 from odradek.connect.store.errors import StoreFailed
 from odradek.connect.store.state import Kind, State
@@ -25,9 +26,9 @@ class MemoryStore:
         self.cluster_id = cluster_id
         self._offsets_file = offsets_file
         self._next_offset = 0
-        if offsets_file is None or not offsets_file.exists():
-            return
         try:
+            if offsets_file is None or not path_exists(offsets_file):
+                return
             for line in filter(None, offsets_file.read_text(encoding="utf-8").splitlines()):
                 connector, partition, offset = json.loads(line)
                 state.offsets.replay(*state.offsets.record(connector, partition, offset))

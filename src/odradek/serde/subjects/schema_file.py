@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from odradek.base.errors import ExplainedError, UsageError
+from odradek.base.path_checks import path_exists
 from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.registered_schema import Schema, SchemaReference
 from odradek.serde.subjects.versions import LATEST
@@ -48,7 +49,7 @@ def read_schema_text(path: Path) -> str:
 
 
 def _references(path: Path) -> tuple[SchemaReference, ...]:
-    if not path.exists():
+    if not path_exists(path):
         return ()
     try:
         found = json.loads(read_schema_text(path))

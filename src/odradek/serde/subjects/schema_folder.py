@@ -14,6 +14,7 @@ from typing import Final
 from urllib.parse import unquote
 
 from odradek.base.errors import ExplainedError, UsageError
+from odradek.base.path_checks import is_directory, is_regular_file
 from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.registered_schema import Schema
 from odradek.serde.subjects.schema_file import ENDING_BY_TYPE, REFERENCES_ENDING, TYPE_BY_ENDING, read_schema_file, read_schema_text
@@ -30,7 +31,7 @@ def read_folder(folder: Path) -> dict[str, tuple[Path, Schema]]:
     Raises:
         ExplainedError: the folder does not exist, a file is unreadable, or a subject has two files.
     """
-    if not folder.is_dir():
+    if not is_directory(folder):
         raise UsageError(f"the folder {folder} does not exist", help_line="--export writes one from a registry")
     found: dict[str, tuple[Path, Schema]] = {}
     for path in schema_files(folder):
@@ -46,7 +47,7 @@ def read_folder(folder: Path) -> dict[str, tuple[Path, Schema]]:
 def schema_files(folder: Path) -> Iterator[Path]:
     for path in sorted(folder.iterdir()):
         is_schema = path.suffix.lower() in TYPE_BY_ENDING and not path.name.lower().endswith(REFERENCES_ENDING)
-        if is_schema and not path.name.startswith(".") and path.is_file():
+        if is_schema and not path.name.startswith(".") and is_regular_file(path):
             yield path
 
 
@@ -90,11 +91,11 @@ def write_files(folder: Path, texts: Mapping[str, str]) -> None:
 
 def is_written(folder: Path, texts: Mapping[str, str]) -> bool:
     """Return whether the folder already has these contents, ignoring encoding and line endings."""
-    is_there = all((folder / name).is_file() and read_schema_text(folder / name) == text for name, text in texts.items())
+    is_there = all(is_regular_file(folder / name) and read_schema_text(folder / name) == text for name, text in texts.items())
     return is_there and not _superseded(folder, texts)
 
 
 def _superseded(folder: Path, texts: Mapping[str, str]) -> list[Path]:
     stem = Path(next(iter(texts))).stem
     names = {stem + ending for ending in (*TYPE_BY_ENDING, REFERENCES_ENDING)} - texts.keys()
-    return [folder / name for name in sorted(names) if (folder / name).is_file()]
+    return [folder / name for name in sorted(names) if is_regular_file(folder / name)]

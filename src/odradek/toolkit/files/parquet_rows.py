@@ -14,6 +14,7 @@ import pyarrow.compute as pc
 from pyarrow import parquet
 
 from odradek.base.errors import InvalidInput, Misuse
+from odradek.base.path_checks import is_regular_file
 from odradek.client.frames.frame_records import BLOCK_BYTES_MAX, plain_batches, timestamps_ms
 from odradek.client.frames.json_rows import as_bytes, cell_texts, json_headers, json_rows
 from odradek.records.record import Header
@@ -45,7 +46,7 @@ def parquet_records(file: BinaryIO, name: str, on_note: Callable[[str], None]) -
 
 def value_columns(path: Path) -> pa.Schema | None:
     """Return the columns that become the fields of the values, or None if there are none or the file cannot be read."""
-    if path.is_file():
+    if is_regular_file(path):
         with suppress(pa.ArrowException, OSError), parquet.ParquetFile(path) as opened:
             value = opened.schema_arrow.field("value").type if _is_export(opened) else pa.struct(opened.schema_arrow)
             return pa.schema(list(value)) if pa.types.is_struct(value) else None

@@ -7,6 +7,7 @@ import asyncio
 from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
 
+from odradek.base.path_checks import path_exists
 from odradek.cli.cluster.secret.machine import add_data_argument
 from odradek.cli.cluster.secret.standbys import other_clusters
 from odradek.cli.common.cluster_command import add_cluster_arguments, on_cluster
@@ -70,7 +71,7 @@ async def broker_secrets(admin: AdminClient) -> dict[int, BrokerCredentials | st
 
 def known_secret_ids(folder: SecurityFolder) -> set[str]:
     """The secrets that this machine has or had."""
-    rotating = [read_secret(path).id for path in (folder.next_secret, folder.previous_secret) if path.exists()]
+    rotating = [read_secret(path).id for path in (folder.next_secret, folder.previous_secret) if path_exists(path)]
     return {current_secret(folder).id, *rotating, *retired_ids(folder)}
 
 

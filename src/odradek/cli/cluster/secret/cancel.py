@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 
+from odradek.base.path_checks import path_exists
 from odradek.cli.cluster.secret import rotation
 from odradek.cli.cluster.secret.brokers import Requirement, add_checked_step_arguments, require_of_brokers
 from odradek.cli.cluster.secret.machine import opened_folder, show_result
@@ -18,9 +19,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(options: argparse.Namespace) -> int:
     help_line = "finish the rotation instead: `odradek cluster secret status` shows the next step"
     with opened_folder(options) as folder:
-        if folder.previous_secret.exists():
+        if path_exists(folder.previous_secret):
             raise CommandFailed("this machine has already switched to the new secret", help_line=help_line)
-        if not folder.next_secret.exists():
+        if not path_exists(folder.next_secret):
             raise CommandFailed("this machine has no new secret to discard")
         secret = read_secret(folder.next_secret)
         uses_old = Requirement(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import datetime
 
+from odradek.base.path_checks import path_exists
 from odradek.cli.cluster.secret import rotation
 from odradek.cli.cluster.secret.machine import add_data_argument, opened_folder, show_result
 from odradek.cli.node.security_folder import read_secret
@@ -19,7 +20,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(options: argparse.Namespace) -> int:
     now = datetime.datetime.now(datetime.UTC)
     with opened_folder(options) as folder:
-        secret = read_secret(folder.next_secret) if folder.next_secret.exists() else rotation.new_secret(now)
+        secret = read_secret(folder.next_secret) if path_exists(folder.next_secret) else rotation.new_secret(now)
         rotation.add(folder, secret, now)
     return show_result(
         options,

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from odradek.base.errors import Misuse
 from odradek.base.install_hint import install_command
+from odradek.base.path_checks import path_exists
 from odradek.cli.node.properties import data_directory_default
 from odradek.cli.node.security_folder import SecurityFolder, security_folder_of
 from odradek.cli.output.report import Report
@@ -30,7 +31,7 @@ def opened_folder(options: argparse.Namespace) -> Iterator[SecurityFolder]:
         raise CommandFailed("certificates need a library that is not installed", help_line=install_command("security"))
     folder = security_folder_of((options.data or data_directory_default(os.environ)).absolute())
     try:
-        if not folder.authority.exists():
+        if not path_exists(folder.authority):
             raise CommandFailed(f"{folder.directory} has no cluster secret", help_line="pass the --data directory of `odradek up --secure`")
         yield folder
     except (OSError, Misuse, ValueError, KeyError) as error:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 
+from odradek.base.path_checks import path_exists
 from odradek.cli.cluster.secret import rotation
 from odradek.cli.cluster.secret.brokers import Requirement, add_checked_step_arguments, require_of_brokers
 from odradek.cli.cluster.secret.machine import opened_folder, show_result
@@ -17,9 +18,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(options: argparse.Namespace) -> int:
     with opened_folder(options) as folder:
-        if folder.next_secret.exists():
+        if path_exists(folder.next_secret):
             raise CommandFailed("this machine still uses the old secret", help_line="run `odradek cluster secret use`, and restart it")
-        if not folder.previous_secret.exists():
+        if not path_exists(folder.previous_secret):
             raise CommandFailed("this machine has no old secret to retire", help_line="`odradek cluster secret status` shows every broker")
         old, new_id = read_secret(folder.previous_secret), current_secret(folder).id
         uses_new = Requirement(

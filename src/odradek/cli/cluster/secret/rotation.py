@@ -10,6 +10,7 @@ import datetime
 import secrets
 from pathlib import Path
 
+from odradek.base.path_checks import path_exists
 from odradek.cli.node.security_folder import (
     PASSWORD_BYTES,
     SecurityFolder,
@@ -40,14 +41,14 @@ def add(folder: SecurityFolder, secret: ClusterSecret, now: datetime.datetime) -
     """Accept `secret` in addition to the current one. Raises CommandFailed."""
     from odradek.security.self_signed import issued
 
-    if folder.previous_secret.exists():
+    if path_exists(folder.previous_secret):
         raise CommandFailed("the previous rotation is unfinished on this machine", help_line="run `odradek cluster secret retire` first")
     if secret.id == current_secret(folder).id or secret.id in retired_ids(folder):
         raise CommandFailed(
             f"secret {secret.id} is not new: this machine uses it or has retired it",
             help_line="pass the file next.secret that `odradek cluster secret create` wrote",
         )
-    if folder.next_secret.exists() and (other := read_secret(folder.next_secret)) != secret:
+    if path_exists(folder.next_secret) and (other := read_secret(folder.next_secret)) != secret:
         raise CommandFailed(
             f"this machine already has another new secret, {other.id}",
             help_line="create the secret on one machine only; `odradek cluster secret cancel` discards this machine's",
@@ -63,7 +64,7 @@ def add(folder: SecurityFolder, secret: ClusterSecret, now: datetime.datetime) -
 
 def use(folder: SecurityFolder) -> None:
     """Make the added secret the current one, and keep accepting the old one."""
-    if not folder.previous_secret.exists():
+    if not path_exists(folder.previous_secret):
         # Once both files exist, a start of the node also completes this step.
         replace_credentials(folder.previous_secret, current_secret(folder).text())
     install_next_secret(folder)

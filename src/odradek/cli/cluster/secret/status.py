@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 from typing import Final
 
+from odradek.base.path_checks import path_exists
 from odradek.cli.cluster.secret.brokers import broker_secrets, connect_as_node
 from odradek.cli.cluster.secret.machine import add_data_argument, opened_folder
 from odradek.cli.cluster.secret.standbys import other_clusters
@@ -29,8 +30,8 @@ def run(options: argparse.Namespace) -> int:
     with opened_folder(options) as folder:
         connect_as_node(options, folder)
         current_id = current_secret(folder).id
-        next_ids = [read_secret(folder.next_secret).id] if folder.next_secret.exists() else []
-        old_ids = retired_ids(folder) | ({read_secret(folder.previous_secret).id} if folder.previous_secret.exists() else set())
+        next_ids = [read_secret(folder.next_secret).id] if path_exists(folder.next_secret) else []
+        old_ids = retired_ids(folder) | ({read_secret(folder.previous_secret).id} if path_exists(folder.previous_secret) else set())
 
     async def report(admin: AdminClient) -> Report:
         found = await broker_secrets(admin)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 
+from odradek.base.path_checks import path_exists
 from odradek.cli.cluster.secret import rotation
 from odradek.cli.cluster.secret.brokers import Requirement, add_checked_step_arguments, require_of_brokers
 from odradek.cli.cluster.secret.machine import opened_folder, show_result
@@ -18,8 +19,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(options: argparse.Namespace) -> int:
     notes: list[str] = []
     with opened_folder(options) as folder:
-        if not folder.previous_secret.exists():
-            if not folder.next_secret.exists():
+        if not path_exists(folder.previous_secret):
+            if not path_exists(folder.next_secret):
                 raise CommandFailed("this machine has no new secret", help_line="run `odradek cluster secret create` or `add` first")
             new_id = read_secret(folder.next_secret).id
             accepts_new = Requirement(

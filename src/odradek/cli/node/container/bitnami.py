@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from odradek.base.errors import SettingError
+from odradek.base.path_checks import is_regular_file
 from odradek.cli.node.container.apache import SINGLE_REPLICA
 from odradek.cli.node.container.variables import (
     NEVER_IGNORED,
@@ -116,7 +117,7 @@ def _reject_security_variables(variables: Mapping[str, str], reason: str) -> Non
 
 
 def _mounted(root: Path, name: str) -> Path | None:
-    return next((path for directory in _CONFIG_DIRECTORIES if (path := root / directory / name).is_file()), None)
+    return next((path for directory in _CONFIG_DIRECTORIES if is_regular_file(path := root / directory / name)), None)
 
 
 def _configure_tls(properties: dict[str, str], fixed: Container[str], variables: Variables, root: Path) -> None:

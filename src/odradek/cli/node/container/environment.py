@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from odradek.base.errors import SettingError
+from odradek.base.path_checks import path_exists
 from odradek.cli.node.container import apache, bitnami
 from odradek.cli.node.container.jvm_options import apply_jaas_file, take_jaas_file
 from odradek.cli.node.container.variables import (
@@ -48,7 +49,7 @@ def read_environment(environment: Mapping[str, str], root: Path, file: Path | No
     if variables.take_secret("KAFKA_MOUNTED_CONF_DIR") not in (None, _BITNAMI_CONFIG, f"{_BITNAMI_CONFIG}/"):
         raise SettingError(f"KAFKA_MOUNTED_CONF_DIR is not supported; remove it, and mount that directory at {_BITNAMI_CONFIG}")
     mounted = bitnami.mounted_file(root) or root / apache.MOUNTED_FILE
-    if file is not None or mounted.exists():
+    if file is not None or path_exists(mounted):
         node.file = read_properties_file(file or mounted)
     for name in _COMMAND_VARIABLES:
         if variables.take(name):
@@ -95,7 +96,7 @@ def _check_security(properties: Mapping[str, str], allow_plaintext: str | None) 
 def _data_directory(root: Path, default: Path) -> Path:
     """Find the volume that the previous image used, so that the node neither starts empty nor writes outside its volume."""
     candidates = [root / one for one in _DATA_DIRECTORIES]
-    formatted = [path for path in candidates if (path / META_PROPERTIES).exists()]
+    formatted = [path for path in candidates if path_exists(path / META_PROPERTIES)]
     if len(formatted) > 1:
         raise SettingError(f"{' and '.join(map(str, formatted))} both hold data; choose with the variable for log.dirs")
     # The image declares a volume at DATA_DIRECTORY, so a mount there does not show the operator's choice and comes last.
@@ -106,11 +107,11 @@ def _data_directory(root: Path, default: Path) -> Path:
 def _check_ignored_directories(root: Path, value: str, setting: str, instead: str) -> None:
     """A setting that Confluent's or Bitnami's image ignores must not lead a new node away from that image's data or volume."""
     directories = [Path(one.strip()) for one in value.split(",")]
-    if any((one / META_PROPERTIES).exists() for one in directories):
+    if any(path_exists(one / META_PROPERTIES) for one in directories):
         return
     has_volume = any(path.is_mount() for one in directories for path in (one, *one.parents) if path != path.parent)
     for default in (root / DATA_DIRECTORY, root / bitnami.DATA_DIRECTORY):
-        if (default / META_PROPERTIES).exists() or (not has_volume and _is_on_volume(root, default)):
+        if path_exists(default / META_PROPERTIES) or (not has_volume and _is_on_volume(root, default)):
             raise SettingError(f"{setting} is set, but some images ignore it and store data in {default}; set {instead} instead")
 
 

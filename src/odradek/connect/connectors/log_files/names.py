@@ -8,6 +8,8 @@ from itertools import takewhile
 from pathlib import Path
 from typing import Final
 
+from odradek.base.path_checks import is_regular_file
+
 COMPRESSION: Final = re.compile(r"\.(gz|bz2|xz|zst|lz4|lzo|zip|Z)$")
 _STAMP: Final = r"(?:\.(?P<number>\d{1,4})|[-._](?:\d{8}|\d{4}[-._]\d\d[-._]\d\d|\d\d-\d\d-\d{4})(?:[-._T:]?\d)*)"
 _ROTATED: Final = re.compile(rf"(?P<stem>.+?){_STAMP}(?P<extension>\.[A-Za-z]+)?")
@@ -52,7 +54,7 @@ def matches(pattern: str, *, follow_symlinks: bool) -> tuple[set[str], set[str]]
     wildcards = parts[len(root.parts) :] + (("*",) if parts[-1] == "**" else ())
     files, skipped = set(), set()
     for path in root.glob(os.path.join(*wildcards)):
-        if not path.is_file():
+        if not is_regular_file(path):
             continue
         target = path.resolve()
         if follow_symlinks or target == real_root / path.relative_to(root):

@@ -21,6 +21,7 @@ from pyiceberg.table import Table as IcebergTable
 from sqlalchemy.exc import OperationalError
 
 from odradek.base.errors import OdradekError
+from odradek.base.path_checks import is_directory, path_exists
 from odradek.changes.rows import Key, Row, RowBatch, Table, TableChange, TableName
 from odradek.connect.connectors.iceberg_sink import IcebergSettings
 from odradek.connect.connectors.targets.fitting import plain_name
@@ -91,7 +92,7 @@ class IcebergTarget(RowTarget):
         ]
         if (directory := self._directory) is not None:
             existing = next(path for path in (directory, *directory.parents) if os.path.exists(path))
-            if not (existing.is_dir() and os.access(existing, os.W_OK | os.X_OK)):
+            if not (is_directory(existing) and os.access(existing, os.W_OK | os.X_OK)):
                 obstacles.append(Obstacle(f"The Connect worker cannot write to {existing}", "Use another directory"))
             return obstacles
         if _UNITY_CATALOG_PATH in self._settings.iceberg_catalog:
@@ -166,7 +167,7 @@ class IcebergTarget(RowTarget):
 
     def _load(self, name: TableName) -> IcebergTable | None:
         # Opening a catalog would create its file.
-        if (directory := self._directory) is not None and not (directory / CATALOG_FILE).exists():
+        if (directory := self._directory) is not None and not path_exists(directory / CATALOG_FILE):
             self._opened = None
             return None
         try:

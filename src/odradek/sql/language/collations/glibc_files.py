@@ -10,6 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, final
 
+from odradek.base.path_checks import path_exists
 from odradek.sql.language.collations.glibc import Table, TableLevel
 
 _SYSTEM_FOLDER: Final = Path("/usr/lib/locale")
@@ -36,7 +37,7 @@ def installed_table(locale: str) -> Table | None:
         for name in names:
             with suppress(OSError, ValueError, IndexError, struct.error):
                 path = folder / name / "LC_COLLATE"
-                return read_table(path.read_bytes() if path.exists() else _archived(folder / "locale-archive", name))
+                return read_table(path.read_bytes() if path_exists(path) else _archived(folder / "locale-archive", name))
     return None
 
 

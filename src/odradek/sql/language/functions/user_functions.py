@@ -19,6 +19,7 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Any, Final, TypeVar, overload
 
+from odradek.base.path_checks import is_directory
 from odradek.sql.errors import SqlError
 from odradek.sql.language.functions.accumulator import Accumulator
 from odradek.sql.language.functions.limits import ELEMENTS_MAX, check_elements
@@ -94,7 +95,7 @@ def definition_of(decorated: object) -> Function:
 
 def load_folder(folder: Path) -> list[object]:
     """Run each `*.py` file whose name does not start with `_` or `.`, and return the decorated objects."""
-    if not folder.is_dir():
+    if not is_directory(folder):
         raise SqlError(f"The user function folder {folder} does not exist.")
     # The folder becomes a package, so that its files can share code through relative imports.
     package = types.ModuleType(f"odradek_user_functions_{next(_module_numbers)}")

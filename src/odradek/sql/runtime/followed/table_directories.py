@@ -9,6 +9,7 @@ import threading
 from collections.abc import Collection
 from typing import Final, final
 
+from odradek.base.path_checks import path_exists
 from odradek.sql.engines.columnar.block_files import CopyDirectory, FileBudget
 from odradek.sql.engines.columnar.index_upkeep import IndexBuilder
 from odradek.streams.runtime.state.state_directory import StateDirectory, application_directory
@@ -52,7 +53,7 @@ class TableDirectories:
     def remove_others(self, declared: Collection[str]) -> None:
         """Delete the directories of the tables that are neither declared nor open."""
         with self._lock:
-            if not application_directory(self._settings).exists():
+            if not path_exists(application_directory(self._settings)):
                 return
             kept = set(map(_directory_name, {*declared, *self._open_names}))
             for path in self._locked().path.glob(f"{_PREFIX}*"):

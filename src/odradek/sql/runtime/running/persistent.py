@@ -13,6 +13,7 @@ from typing import Any, Final, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import OdradekError
+from odradek.base.path_checks import path_exists
 from odradek.changes.view_status import ViewCondition, reason_of
 from odradek.sql.engines.streaming.preloading import awaited_tables
 from odradek.sql.errors import SqlError
@@ -106,7 +107,7 @@ class PersistentQueries:
         if services.state.retired and self._endpoint is not None:
             unfinished = await services.cluster.applications_with_remains(self._cleaned, await services.cluster.topic_names())
             state_root = self._directory(services.settings.topic_prefix).parent
-            self._cleaned = {retired for retired in self._cleaned - unfinished if not (state_root / retired).exists()}
+            self._cleaned = {retired for retired in self._cleaned - unfinished if not path_exists(state_root / retired)}
         self._is_open = True
         # A headless server has no command topic.
         if not services.settings[QUERIES_FILE]:

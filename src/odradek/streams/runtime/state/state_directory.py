@@ -23,6 +23,7 @@ from typing import Final, final
 from uuid import UUID
 
 from odradek.base.errors import StartRefused
+from odradek.base.path_checks import is_directory, path_exists
 from odradek.streams.assignment.task_id import TaskId, parse_task_id
 from odradek.streams.settings import ALLOW_GROUP_WRITE, STATE_DIR, StreamsSettings
 
@@ -52,14 +53,14 @@ class LockedDirectory:
     def last_used_ms(self) -> int:
         """The time of the latest `mark_used`."""
         marker = self.path / _USED_FILE
-        return marker.stat().st_mtime_ns // 1_000_000 if marker.exists() else 0
+        return marker.stat().st_mtime_ns // 1_000_000 if path_exists(marker) else 0
 
     def clear(self) -> None:
         """Delete the contents. If the process dies halfway, the next `try_lock` deletes the rest."""
         marker = self.path / _CLEARING_FILE
         marker.touch()
         for entry in self.path.iterdir():
-            if entry.is_dir() and not entry.is_symlink():
+            if is_directory(entry) and not entry.is_symlink():
                 shutil.rmtree(entry)
             elif entry != marker:
                 entry.unlink()
@@ -75,7 +76,7 @@ def try_lock(path: Path, mode: int = 0o700) -> LockedDirectory | None:
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
             if os.path.samestat(os.fstat(descriptor), path.stat()):
-                if (path / _CLEARING_FILE).exists():
+                if path_exists(path / _CLEARING_FILE):
                     locked.clear()
                 return locked
         except BlockingIOError, FileNotFoundError:
