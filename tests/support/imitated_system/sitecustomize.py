@@ -51,6 +51,7 @@ def imitate_macos():
     for module, names in LINUX_ONLY:
         for name in names:
             vars(module).pop(name, None)
+    os.process_cpu_count = os.cpu_count
     reload(selectors)
     # The name of this cached file depends on the platform.
     sysconfig.get_config_vars()

@@ -200,8 +200,9 @@ def test_each_form_has_either_a_signature_or_an_accumulator():
 
 def test_no_consumer_of_the_tree_tests_the_dialect():
     root = Path(odradek.sql.__file__).parent
-    consumers = [*root.glob("engines/views/**/*.py"), *root.glob("serving/reads/row_*.py")]
-    consumers += [root / "serving/reads" / name for name in ("table_scans.py", "following.py", "followed_rows.py", "projection.py")]
+    consumers = [*root.glob("engines/views/**/*.py"), *root.glob("serving/reads/rows/row_*.py")]
+    consumers += [root / "serving/reads" / name for name in ("table_scans.py", "projection.py")]
+    consumers += [root / "serving/reads/followers" / name for name in ("following.py", "followed_rows.py", "row_transfers.py")]
     consumers += [
         path for path in root.glob("engines/adhoc/*.py") if re.search(r"binder(\.| import )tree", path.read_text(encoding="utf-8"))
     ]
