@@ -267,7 +267,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The backup to {{ $labels.url }} has no point, so nothing can be restored."
-          description: Its first copy has not finished. odradek status shows any problem, and odradek backup list the size so far.
+          description: It has not started, or its first copy has not finished. odradek status shows any problem, and odradek backup list the size so far.
       - alert: OdradekMirrorDiffers
         # These counters have no sample until their first increase.
         expr: >-

@@ -3,7 +3,8 @@
 import asyncio
 
 from odradek.backup.expiry import BASES_PER_WINDOW
-from odradek.backup.writer import INTERVAL_MS_DEFAULT, WINDOW_MS_DEFAULT
+from odradek.backup.window import WINDOW_MS_DEFAULT
+from odradek.backup.writer import INTERVAL_MS_DEFAULT
 from odradek.client.admin.core.topic_calls import NewTopic
 from tests.backup.site import Site
 from tests.simulator.backup.day import DELETED, REQUESTS_PER_DAY_MAX, count_requests, requests_count

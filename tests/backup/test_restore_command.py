@@ -99,7 +99,8 @@ def test_earlier_damage_does_not_keep_verify_from_restoring_the_last_point(tmp_p
     write_bucket(bucket)
     (history,) = bucket.glob("*/*")
     # A point of a writer that has lost its lease. No later point needs it.
-    (history / f"{1:012}-{'0' * 12}-1000-0.{POINT}").write_bytes(b"damaged")
+    base_sequence = int(min(history.glob("*.base")).name[:12])
+    (history / f"{base_sequence + 1:012}-{'0' * 12}-1000-{base_sequence}.{POINT}").write_bytes(b"damaged")
 
     ran = run_line(f"odradek backup verify {bucket} --restore")
 

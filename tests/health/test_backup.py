@@ -20,6 +20,7 @@ HEALTHY = BackupStatus(
     ("changes", "title", "verb"),
     [
         ({"is_running": False}, "has stopped", "run"),
+        ({"is_running": False, "point_ms": None, "point_age_ms": None, "problem": "cannot create the folder"}, "has not started", "run"),
         ({"silence_ms": 90_000, "point_age_ms": 90_000}, "has been silent for 1 min 30 s", "run"),
         ({"problem": "s3://b rejected the credentials"}, "is failing", "list"),
         ({"problem": "old records cannot expire yet, because the object a/0/1.base is missing"}, "is failing", "verify"),
@@ -54,6 +55,17 @@ def test_summary_counts_the_histories_that_never_expire():
     summary = backup_summary(replace(HEALTHY, other_histories_count=2))
 
     assert summary == "last point 3.2 s old, 2 other histories never expire, in s3://b"
+
+
+def test_summary_has_the_window():
+    assert backup_summary(replace(HEALTHY, window_ms=30 * 86_400_000)) == "last point 3.2 s old, window 30d, in s3://b"
+
+
+def test_status_of_a_broker_without_windows_is_read():
+    data = StandbyStatus(cluster_id="east", role="primary", backups=(HEALTHY,)).to_json()
+    del data["backups"][0]["window_ms"]
+
+    assert StandbyStatus.from_json(data).backups == (HEALTHY,)
 
 
 def test_doctor_reports_a_backup_and_no_standby():

@@ -128,8 +128,8 @@ backup:
   enabled: false
   # s3://, gs:// or az://BUCKET/PREFIX, with credentials from extraEnv or the serviceAccount; or a folder in extraVolumeMounts.
   to: ""
-  # Every point is kept this long.
-  window: 7d
+  # Every point is kept this long, such as 30d. Empty keeps the stored window, which is 7d for a new backup.
+  window: ""
 
 # The Job that creates the services' users and ACLs. It inherits what a service does, and also takes resources and podLabels.
 usersJob:

@@ -7,14 +7,30 @@ stored an entry 42 without reporting it. That one is a valid point too, but no l
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import final
+from typing import Final, final
 
 from odradek.backup.format import Catalog, Entry, Extent, Position, Run, Truncation
-from odradek.backup.names import BASE, DATA, PART, POINT, ObjectName
+from odradek.backup.histories import History
+from odradek.backup.names import BASE, DATA, PART, POINT, ObjectName, parse_name
 from odradek.backup.positions import partitions_of, position_at
 from odradek.backup.source import Taken
 from odradek.metadata.standby_offsets import changed_points
 from odradek.standby.snapshot import PartitionKey
+
+# No backup stores entries more often than this for long.
+MS_PER_SEQUENCE: Final = 100
+
+
+def first_sequence(history: History, taken: Taken) -> int:
+    """The sequence of a new writer's first entry.
+
+    An empty folder may later get the history's older objects, by a copy or an undelete. So it continues after the last entry of any of the
+    cluster's backups. If there is none, the time gives a sequence that no forgotten backup has reached.
+    """
+    if history.objects_count:
+        return history.last_sequence + 1
+    heads = [name for text in taken.heads if (name := parse_name(text)) is not None and name.history == history.name]
+    return 1 + max((head.sequence for head in heads), default=taken.time_ms // MS_PER_SEQUENCE)
 
 
 @final
@@ -25,6 +41,7 @@ class Chain:
         self._history = history
         self._writer = writer
         self.sequence = sequence
+        self.window_ms: int | None = None
         self.base = ObjectName(history, 0, writer, BASE, 0)
         self._runs: list[Run] = []
         self._truncations: list[Truncation] = []
@@ -78,6 +95,7 @@ class Chain:
             changes=[(topic_id, index, taken.topics[topic_id].partitions[index]) for topic_id, index in changed or ()],
             positions=behind,
             extents=list(extents),
+            window_ms=self.window_ms,
         )
 
 

@@ -2,21 +2,31 @@
 
 With a window of a week and a base each day, the oldest point to keep is seven days old, and its base up to eight. Everything up to that
 base is deleted, except for the data objects that a remaining base reuses. If a remaining base cannot be read, nothing is deleted.
+
+Objects that were copied or undeleted have unrelated sequences. So each writer has its own sequence up to which its objects expire.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Final
+from collections.abc import Iterable, Sequence
+from typing import Final, NamedTuple
 
 from odradek.backup.errors import DamagedObject
 from odradek.backup.format import Base
-from odradek.backup.names import BASE, ObjectName, parse_name
+from odradek.backup.histories import History
+from odradek.backup.names import BASE, POINT, ObjectName, parse_name
 from odradek.backup.reader import MISSING, HistoryReader
 from odradek.buckets.directory_bucket import UNFINISHED_SUFFIX
 
 BASES_PER_WINDOW: Final = 7
 DELETED_AT_ONCE: Final = 1_000
+
+
+class _Use(NamedTuple):
+    """The points of one writer on one base."""
+
+    writer: str
+    base_sequence: int
 
 
 def points_in_window(points: Sequence[ObjectName], window_ms: int) -> Sequence[ObjectName]:
@@ -29,34 +39,80 @@ def points_in_window(points: Sequence[ObjectName], window_ms: int) -> Sequence[O
     return points[max(first, 0) :]
 
 
+def expired_points(points: Sequence[ObjectName], window_ms: int) -> list[ObjectName]:
+    """The points whose base no point of the window needs."""
+    needed = {point.base_sequence for point in points_in_window(points, window_ms)}
+    return [point for point in points if point.base_sequence not in needed]
+
+
+def _points_to_keep(points: Sequence[ObjectName], window_ms: int, current_base: ObjectName) -> list[ObjectName]:
+    """The window ends at the current base's last point, so foreign points with later times cannot displace the backup's own."""
+    end = len(points)
+    for index, point in enumerate(points):
+        if point.writer == current_base.writer or point.base_sequence == current_base.sequence:
+            end = index + 1
+    return [*points_in_window(points[:end], window_ms), *points[end:]]
+
+
+def _possible_bases(history: History, use: _Use) -> list[ObjectName]:
+    """A point names its base only by the sequence, which two chains can share. A base of its own writer is certain."""
+    bases = [base for base in history.bases if base.sequence == use.base_sequence]
+    return [base for base in bases if base.writer == use.writer] or bases
+
+
+def _uses(points: Iterable[ObjectName]) -> set[_Use]:
+    return {_Use(point.writer, point.base_sequence) for point in points}
+
+
+def _last_expired_sequences(history: History, needed_uses: set[_Use], needed_bases: set[ObjectName]) -> dict[str, int]:
+    """By writer. A writer without a point may have stored the records of a later point, so only the oldest needed base limits it."""
+    last_sequences = dict.fromkeys(history.writers, min(use.base_sequence for use in needed_uses))
+    uses = _uses(name for name in history.entries.values() if name.kind == POINT)
+    for writer, _ in uses:
+        last_sequences[writer] = history.writers[writer].last + 1
+    kept_uses = {use for use in uses if use in needed_uses or needed_bases.intersection(_possible_bases(history, use))}
+    for writer, sequence in (*kept_uses, *((base.writer, base.sequence) for base in needed_bases)):
+        last_sequences[writer] = min(last_sequences[writer], sequence)
+    return last_sequences
+
+
+def _oldest_first(bases: Iterable[ObjectName], points: Sequence[ObjectName]) -> list[ObjectName]:
+    last_indexes = {point.base_sequence: index for index, point in enumerate(points)}
+    return sorted(bases, key=lambda base: (last_indexes.get(base.sequence, -1), base))
+
+
 def expire(reader: HistoryReader, window_ms: int, current_base: ObjectName) -> int:
     """Returns the number of deleted objects. The call blocks, and can be repeated after a failure.
 
     Raises:
         DamagedObject: it is not known what a point of the window needs.
     """
-    history = reader.history
-    kept_points = points_in_window(history.points, window_ms)
-    if not kept_points:
+    history, points = reader.history, reader.history.points
+    if not points:
         return 0
-    needed = {current_base.sequence, *(point.base_sequence for point in kept_points)}
-    last_sequence = min(needed)
-    kept_bases = [base for base in history.bases if base.sequence >= last_sequence]
-    if len(kept_bases) == len(history.bases) and all(sequence > last_sequence for sequence, _ in history.entries):
+    needed_uses = {_Use(current_base.writer, current_base.sequence), *_uses(_points_to_keep(points, window_ms, current_base))}
+    needed_bases = {base for use in needed_uses for base in _possible_bases(history, use)}
+    last_sequences = _last_expired_sequences(history, needed_uses, needed_bases)
+
+    def has_expired(name: ObjectName) -> bool:
+        return name.sequence <= last_sequences.get(name.writer, -1) and name not in needed_bases
+
+    if not any(map(has_expired, history.sizes)):
         return 0
-    if unlisted := needed - {base.sequence for base in kept_bases}:
+    if unlisted := [use.base_sequence for use in needed_uses if not _possible_bases(history, use)]:
         raise DamagedObject(f"{history.name}/{min(unlisted):012}-*.{BASE}", MISSING)
+    kept_bases = [base for base in history.bases if not has_expired(base)]
     reused = {extent.name for base in kept_bases for extent in reader.open(base, Base).header.extents}
     # Without its base, a point is no longer offered for a restore. One request would delete the bases in any order.
-    expired_bases = [str(base) for base in sorted(history.bases) if base.sequence < last_sequence]
+    expired_bases = _oldest_first(filter(has_expired, history.bases), points)
     for base in expired_bases:
-        reader.bucket.delete([base])
+        reader.bucket.delete([str(base)])
     deleted_count, expired = len(expired_bases), []
     for text, _ in reader.bucket.objects():
         name = parse_name(text.removesuffix(UNFINISHED_SUFFIX))
-        if name is None or name.history != history.name or name.sequence > last_sequence or name in kept_bases:
+        if name is None or name.history != history.name or not has_expired(name):
             continue
-        if (name.kind != BASE or name.sequence < last_sequence) and str(name).rpartition("/")[2] not in reused:
+        if str(name).rpartition("/")[2] not in reused:
             expired.append(str(name))
         if len(expired) == DELETED_AT_ONCE:
             reader.bucket.delete(expired)

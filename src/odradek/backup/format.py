@@ -93,7 +93,7 @@ class Catalog(msgspec.Struct, frozen=True, kw_only=True):
     records: list[str]
 
 
-class Entry(msgspec.Struct, frozen=True, kw_only=True):
+class Entry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """`runs` and `truncations` cover the entries after the base, including this one."""
 
     base: str
@@ -106,6 +106,8 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True):
     # The partitions that are not copied up to their offsets. A point has none.
     positions: list[tuple[Uuid, int, Position]]
     extents: list[Extent]
+    # How long the points are kept.
+    window_ms: int | None = None
 
 
 class Base(msgspec.Struct, frozen=True, kw_only=True):

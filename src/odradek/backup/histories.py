@@ -11,7 +11,9 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
 from odradek.backup.errors import BackupError
+from odradek.backup.gaps import point_at
 from odradek.backup.names import BASE, DATA, POINT, ObjectName, generation_of, parse_name, point_time_text
+from odradek.backup.ordering import Sequences, in_order
 from odradek.buckets.bucket import StoredObject
 
 
@@ -28,16 +30,17 @@ class History:
     size_bytes: int = 0
     objects_count: int = 0
     last_sequence: int = 0
+    writers: dict[str, Sequences] = field(default_factory=dict)
 
     @property
     def points(self) -> list[ObjectName]:
-        """The points in the order of their writing, without those whose base has expired.
+        """The points in the order in which they were taken (`ordering`), without those whose base has expired.
 
         A base has expired if it precedes the oldest one in use. A later one that is missing is damage, which a restore has to report.
         """
-        points = sorted(name for name in self.entries.values() if name.kind == POINT)
-        oldest = min({base.sequence for base in self.bases} & {point.base_sequence for point in points}, default=0)
-        return [point for point in points if point.base_sequence >= oldest]
+        points = in_order((name for name in self.entries.values() if name.kind == POINT), self.writers)
+        listed = {base.sequence for base in self.bases}
+        return points[next((index for index, point in enumerate(points) if point.base_sequence in listed), 0) :]
 
 
 def histories_in(objects: Iterable[StoredObject]) -> dict[str, History]:
@@ -52,6 +55,10 @@ def histories_in(objects: Iterable[StoredObject]) -> dict[str, History]:
         history.size_bytes += size
         history.objects_count += 1
         history.last_sequence = max(history.last_sequence, name.sequence)
+        # A base precedes the entries that use it.
+        first = name.sequence + 1 if name.kind == BASE else name.sequence
+        known = history.writers.get(name.writer, Sequences(first, name.sequence))
+        history.writers[name.writer] = Sequences(min(known.first, first), max(known.last, name.sequence))
         if name.kind == BASE:
             history.bases.append(name)
         elif name.kind != DATA:
@@ -75,9 +82,7 @@ def choose_point(histories: Mapping[str, History], at_ms: int | None, history_na
         if not named:
             raise BackupError(f"the bucket has no history {history_name}, but only {', '.join(sorted(points))}")
         points = named
-    candidates = []
-    for found in points.values():
-        candidates += [point for point in found if at_ms is None or point.time_ms <= at_ms][-1:]
+    candidates = [point for found in points.values() if (point := found[-1] if at_ms is None else point_at(found, at_ms)) is not None]
     if not candidates:
         earliest_ms = min(point.time_ms for found in points.values() for point in found)
         raise BackupError(f"the backup has no point that early; its first is from {point_time_text(earliest_ms)}")

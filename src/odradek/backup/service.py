@@ -16,13 +16,15 @@ from odradek.backup.histories import histories_in
 from odradek.backup.lease import LeaseLost
 from odradek.backup.names import WRITER_DIGITS, history_name
 from odradek.backup.source import CLUSTER_ERRORS, Source, cluster_status, reason_of
+from odradek.backup.window import SHORTENED
 from odradek.backup.writer import Settings, Writer
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
+from odradek.base.units import span_text
 from odradek.buckets.bucket import Bucket
 from odradek.client.connection.requester import Requester
 from odradek.protocol import standby
-from odradek.protocol.standby import BACKUP_TAKEOVER_MS, StandbyStatus
+from odradek.protocol.standby import BACKUP_TAKEOVER_MS, BackupStatus, StandbyStatus
 from odradek.storage.tiered.store import StoreError
 
 log = logging.getLogger("odradek.backup")
@@ -43,6 +45,9 @@ class BackupService:
         self._writer: Writer | None = None
         self._problem = ""
         self._store_problem = ""
+        self._reported_problem = ""
+        # The option is stored once, so that a takeover does not undo a later change by another service.
+        self._is_window_pending = settings.window_ms is not None
         # Why this service does not write although nothing is wrong, or an empty string.
         self.waits_because = ""
         # Set once the service has claimed the lease, or waits although nothing is wrong.
@@ -95,12 +100,17 @@ class BackupService:
         if status.backups is None:
             raise RequestRefused(ErrorCode.UNSUPPORTED_VERSION, "A broker runs a release of Odradek without backups. Upgrade it.")
         known = next((backup for backup in status.backups if backup.url == self._settings.url), None)
-        if known is not None and known.is_running and known.silence_ms < BACKUP_TAKEOVER_MS:
+        source = Source(self._requester, status.cluster_id, self._settings.url)
+        is_written = known is not None and known.is_running and known.silence_ms < BACKUP_TAKEOVER_MS
+        # The store may never respond, so the cluster learns of the backup first. A fork must first check that the bucket is its own.
+        if known is not None or not status.is_fork:
+            await self._configure(source, known, is_written=is_written)
+        if is_written:
             self._wait("another service writes this backup")
             return
         if not await self._prepare_store(status, has_points=known is not None and known.point_ms is not None):
+            await self._report_store_problem(source, known)
             return
-        source = Source(self._requester, status.cluster_id, self._settings.url)
         name = f"{self._rng.getrandbits(4 * WRITER_DIGITS):0{WRITER_DIGITS}x}"
         await source.command(standby.CLAIM_BACKUP, {"writer": name, "url": self._settings.url, "interval_ms": self._settings.interval_ms})
         self.waits_because = ""
@@ -112,11 +122,31 @@ class BackupService:
             log.info("the backup has lost its lease", extra={"reason": str(error)})
         finally:
             writer, self._writer = self._writer, None
+            if writer is not None:
+                self._is_window_pending = writer.is_window_pending
             # The next service then need not wait for the lease.
             with suppress(*CLUSTER_ERRORS, LeaseLost, TimeoutError):
                 async with asyncio.timeout(RELEASE_TIMEOUT_S):
                     if writer is not None:
                         await writer.lease.renew(is_released=True)
+
+    async def _configure(self, source: Source, known: BackupStatus | None, *, is_written: bool) -> None:
+        if known is not None and not self._is_window_pending:
+            return
+        window_ms = self._settings.window_ms if self._is_window_pending else None
+        if not await source.configure(self._settings.interval_ms, window_ms):
+            return
+        self._is_window_pending = False
+        previous_ms = None if known is None else known.window_ms
+        if is_written and window_ms is not None and previous_ms is not None and window_ms < previous_ms:
+            help_line = "the log of the service that writes the backup names the points that it will delete"
+            log.warning(SHORTENED, extra={"from": span_text(previous_ms), "to": span_text(window_ms), "help": help_line})
+
+    async def _report_store_problem(self, source: Source, known: BackupStatus | None) -> None:
+        """Each problem is sent once, so that two machines with different ones do not keep replacing each other's."""
+        if known is None or not known.problem or self._store_problem != self._reported_problem:
+            await source.configure(self._settings.interval_ms, None, problem=self._store_problem)
+            self._reported_problem = self._store_problem
 
     async def _prepare_store(self, status: StandbyStatus, *, has_points: bool) -> bool:
         """A service that cannot use its folder leaves the lease to another machine's. Raises BackupError."""
@@ -141,7 +171,7 @@ class BackupService:
     async def _write(self, source: Source, name: str) -> None:
         try:
             async with asyncio.TaskGroup() as tasks:
-                self._writer = Writer(self._settings, source, name, tasks)
+                self._writer = Writer(self._settings, source, name, tasks, is_window_pending=self._is_window_pending)
                 await self._writer.run()
         except ExceptionGroup as group:
             error: Exception = group

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple, TypeVar, final
 
 from odradek.backup.format import Origin
 from odradek.backup.positions import Topics
+from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.client.connection.requester import Deadline, Requester
 from odradek.client.errors import ClientError
@@ -37,6 +38,11 @@ class Taken(NamedTuple):
     # The writer that has the lease, and the last entry that it or its predecessor has reported.
     writer: str
     head: str
+    # The window that the cluster has stored for this backup.
+    window_ms: int | None = None
+    # Of all the cluster's backups.
+    longest_window_ms: int | None = None
+    heads: Sequence[str] = ()
 
 
 @final
@@ -45,6 +51,7 @@ class Source:
 
     def __init__(self, requester: Requester, cluster_id: str, url: str) -> None:
         self.requester = requester
+        self._url = url
         self._sender = {"cluster_id": lease_key(url), "primary_id": cluster_id}
         self._last: tuple[Snapshot, list[str]] | None = None
 
@@ -66,7 +73,21 @@ class Source:
             secret_id=details["secret_id"],
             release=details["release"],
         )
-        return Taken(details["time_ms"], origin, snapshot.topics, snapshot.digest, records, details["writer"], details["head"])
+        taken = Taken(details["time_ms"], origin, snapshot.topics, snapshot.digest, records, details["writer"], details["head"])
+        return taken._replace(
+            window_ms=details.get("window_ms"), longest_window_ms=details.get("longest_window_ms"), heads=details.get("heads", ())
+        )
+
+    async def configure(self, interval_ms: int, window_ms: int | None, *, is_inherited: bool = False, problem: str = "") -> bool:
+        """Make the cluster store the backup. Returns False if it has too many, or if its controller does not know this command."""
+        arguments = {"url": self._url, "interval_ms": interval_ms, "window_ms": window_ms, "is_inherited": is_inherited, "problem": problem}
+        try:
+            await self.command(standby.CONFIGURE_BACKUP, arguments)
+        except RequestRefused as error:
+            if error.code is ErrorCode.INVALID_CONFIG:
+                return False
+            raise
+        return True
 
     async def command(self, operation: str, arguments: Json) -> None:
         request = standby.command_request({"op": operation, **self._sender, **arguments})

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Executor
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -16,7 +16,7 @@ from functools import partial
 from typing import Final, final
 
 from odradek.backup import bases
-from odradek.backup.chain import Chain
+from odradek.backup.chain import Chain, first_sequence
 from odradek.backup.errors import BackupError, DamagedObject
 from odradek.backup.expiry import BASES_PER_WINDOW, expire
 from odradek.backup.fetching import Fetcher, Target
@@ -29,6 +29,7 @@ from odradek.backup.positions import align, compacted_ends, partitions_of, posit
 from odradek.backup.reader import MISSING, ClusterState, HistoryReader
 from odradek.backup.source import CLUSTER_ERRORS, Source, Taken, reason_of
 from odradek.backup.store import Store
+from odradek.backup.window import WINDOW_MS_DEFAULT, inherited_window_ms, is_shortened, log_shortening, recorded_window_ms, undo_ms
 from odradek.base.backoff import Backoff
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
@@ -40,7 +41,6 @@ log = logging.getLogger("odradek.backup")
 
 # With the upload, a point is then at most ten seconds old.
 INTERVAL_MS_DEFAULT: Final = 8_000
-WINDOW_MS_DEFAULT: Final = 7 * 86_400_000
 RETRY_S: Final = Backoff(0.1, 4.0)
 BASE_CHECK_INTERVAL_S: Final = 600.0
 
@@ -56,16 +56,21 @@ class Settings:
     bucket: Bucket
     threads: Executor
     interval_ms: int = INTERVAL_MS_DEFAULT
-    window_ms: int = WINDOW_MS_DEFAULT
+    # None continues with the stored window.
+    window_ms: int | None = None
     sizes: Sizes = field(default_factory=Sizes)
     prepare: Callable[[str, bool], None] | None = None
 
 
 @final
 class Writer:
-    """The writer `name` has claimed the lease. Its background work runs in `tasks`."""
+    """The writer `name` has claimed the lease. Its background work runs in `tasks`.
 
-    def __init__(self, settings: Settings, source: Source, name: str, tasks: asyncio.TaskGroup) -> None:
+    `is_window_pending` means that the cluster has not stored the window of `settings` yet.
+    """
+
+    def __init__(self, settings: Settings, source: Source, name: str, tasks: asyncio.TaskGroup, *, is_window_pending: bool) -> None:
+        self.is_window_pending = is_window_pending
         self._settings = settings
         self._source = source
         self._name = name
@@ -80,6 +85,8 @@ class Writer:
         # The entry up to which a base is being built, and the task that returns its extents.
         self._building: tuple[int, asyncio.Task[list[Extent]]] | None = None
         self._expiring: asyncio.Task[None] | None = None
+        # Expiry waits until this time on the event loop's clock, so that an operator can undo a shorter window.
+        self._expiry_held_until_s = 0.0
         # Setting it ends the wait for the next point.
         self.is_point_due = asyncio.Event()
         # When the round of the last point started, on the event loop's clock.
@@ -87,6 +94,7 @@ class Writer:
         # `_start` sets these.
         self._history = ""
         self._stored_base = ""
+        self._window_ms = WINDOW_MS_DEFAULT
         self._chain: Chain
         self._taken: Taken
         self._packer: Packer
@@ -151,7 +159,8 @@ class Writer:
         self._history = history_name(taken.origin.cluster_id, taken.origin.generation)
         histories = await self._store.call(lambda: histories_in(self._store.bucket.objects()))
         history = histories.get(self._history, History(self._history))
-        self._chain = Chain(self._history, self._name, history.last_sequence + 1)
+        self._chain = Chain(self._history, self._name, first_sequence(history, taken))
+        await self._start_window(taken, histories, history)
         self._packer = Packer(self._store, self._tasks, self._settings.sizes, self._chain.next_data_name)
         self._fetcher = Fetcher(self._source.requester, self._packer, self._settings.sizes)
         reader = HistoryReader(self._store.bucket, history)
@@ -167,8 +176,36 @@ class Writer:
             self._stored_base = head.entry.base
             self._start_expiry()
 
+    async def _start_window(self, taken: Taken, histories: Mapping[str, History], history: History) -> None:
+        bucket = self._store.bucket
+        window_ms = self._requested_window_ms(taken) or self._settings.window_ms
+        if window_ms is None:
+            window_ms = await self._store.call(lambda: inherited_window_ms(bucket, histories, history.name, taken.longest_window_ms))
+        self._set_window(window_ms, await self._store.call(lambda: recorded_window_ms(bucket, history)), history.points)
+
+    def _requested_window_ms(self, taken: Taken) -> int | None:
+        return self._settings.window_ms if self.is_window_pending else taken.window_ms
+
+    def _set_window(self, window_ms: int, previous_ms: int | None, points: Sequence[ObjectName]) -> None:
+        self._window_ms = self._chain.window_ms = window_ms
+        if is_shortened(points, previous_ms, window_ms):
+            log_shortening(points, previous_ms, window_ms)
+            self._expiry_held_until_s = asyncio.get_running_loop().time() + undo_ms(window_ms) / 1000
+
+    async def _follow_window(self, taken: Taken) -> None:
+        """Adopt the window that another service has stored, or store this writer's."""
+        window_ms = self._requested_window_ms(taken) or self._window_ms
+        if window_ms != self._window_ms:
+            self._set_window(window_ms, self._window_ms, await self._store.call(lambda: self._reader().history.points))
+            self._start_expiry()
+        if self.is_window_pending or taken.window_ms is None:
+            with suppress(*CLUSTER_ERRORS):
+                if await self._source.configure(self._settings.interval_ms, window_ms, is_inherited=not self.is_window_pending):
+                    self.is_window_pending = False
+
     async def _reach_point(self) -> bool:
         taken = await self._snapshot()
+        await self._follow_window(taken)
         aligned = align(self._taken.topics, self._positions, self._divergences, taken.topics)
         if aligned.truncations and not self._packer.is_empty:
             await self._write_entry(is_point=False)
@@ -183,7 +220,7 @@ class Writer:
             return False
         self._round_problem = ""
         entry = await self._write_entry(is_point=True)
-        if self._building is None and abs(taken.time_ms - self._chain.base.time_ms) >= self._settings.window_ms / BASES_PER_WINDOW:
+        if self._building is None and abs(taken.time_ms - self._chain.base.time_ms) >= self._window_ms / BASES_PER_WINDOW:
             self._building = (self._chain.sequence - 1, self._tasks.create_task(self._build_base(entry, self._taken), name="backup base"))
             self.lease.ends = {}
         return True
@@ -256,8 +293,12 @@ class Writer:
             self._expiring = self._tasks.create_task(self._expire(self._chain.base), name="backup expiry")
 
     async def _expire(self, current_base: ObjectName) -> None:
+        while (held_s := self._expiry_held_until_s - asyncio.get_running_loop().time()) > 0:
+            await asyncio.sleep(max(held_s, 0.001))
+        # A call that is retried must use neither a window that is still held, nor one that was lengthened since.
+        started_with_ms = self._window_ms
         try:
-            await self._store.call(lambda: expire(self._reader(), self._settings.window_ms, current_base))
+            await self._store.call(lambda: expire(self._reader(), max(started_with_ms, self._window_ms), current_base))
             self._expiry_problem = ""
         except BackupError as error:
             self._expiry_problem = (

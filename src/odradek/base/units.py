@@ -33,6 +33,18 @@ def age_text(age_ms: int) -> str:
     return f"{age_ms / 1_000:.1f} s" if age_ms < 10_000 else duration_text(age_ms)
 
 
+def span_text(span_ms: int) -> str:
+    """Format a duration exactly, as an option takes it.
+
+    >>> span_text(30 * 86_400_000), span_text(90_000)
+    ('30d', '90s')
+    """
+    for unit, unit_ms in (("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000)):
+        if span_ms and span_ms % unit_ms == 0:
+            return f"{span_ms // unit_ms}{unit}"
+    return f"{span_ms}ms"
+
+
 def time_text(time_ms: int) -> str:
     """Format Unix milliseconds in UTC."""
     return time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(time_ms // 1_000))

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Sized
 from typing import Final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.base.identifiers import Uuid
-from odradek.metadata.backup_leases import BackupLease, backup_leases, lease_key
+from odradek.metadata.backup_leases import BackupLease, backup_leases, backup_windows, lease_key, window_record
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.record_codec import MetadataRecord
 from odradek.metadata.standby_offsets import lease_offset_records
@@ -18,6 +19,28 @@ BACKUPS_MAX: Final = 8
 TEXT_LENGTH_MAX: Final = 1_000
 
 
+def configure(image: MetadataImage, command: Json, now_ms: int) -> list[MetadataRecord]:
+    """Store a backup's URL, its window, and why a service cannot start it. This keeps no tombstones, and leaves the lease to any writer.
+
+    With `is_inherited`, the window does not replace a stored one.
+    """
+    url = _text(command["url"])
+    key, leases = lease_key(url), backup_leases(image)
+    lease = leases.get(key)
+    if lease is None:
+        _require_free_slot(leases)
+        lease = BackupLease(url, int(command["interval_ms"]), now_ms, "", is_expired=True)
+    if command["problem"] and not _is_held(lease, now_ms):
+        lease = lease._replace(problem=command["problem"][:TEXT_LENGTH_MAX])
+    records: list[MetadataRecord] = [] if lease == leases.get(key) else [lease.record()]
+    window_ms, stored_ms = command["window_ms"], backup_windows(image).get(key)
+    if window_ms not in (None, stored_ms) and (stored_ms is None or not command["is_inherited"]):
+        if not isinstance(window_ms, int) or window_ms <= 0:
+            raise ValueError("a positive window")
+        records.append(window_record(key, window_ms))
+    return records
+
+
 def claim(image: MetadataImage, command: Json, now_ms: int) -> list[MetadataRecord]:
     """Give the lease to a writer, unless another one still renews it."""
     url, writer = _text(command["url"]), _text(command["writer"])
@@ -25,13 +48,11 @@ def claim(image: MetadataImage, command: Json, now_ms: int) -> list[MetadataReco
     present = leases.get(lease_key(url))
     claimed = BackupLease(url, int(command["interval_ms"]), now_ms, writer)
     if present is None:
-        if len(leases) >= BACKUPS_MAX:
-            message = f"The cluster already has {BACKUPS_MAX} backups. Remove one with `odradek backup forget`."
-            raise RequestRefused(ErrorCode.INVALID_CONFIG, message)
+        _require_free_slot(leases)
         return [claimed.record()]
     if present.writer == writer:
         return []
-    if present.writer and abs(now_ms - present.renewed_ms) < BACKUP_TAKEOVER_MS:
+    if _is_held(present, now_ms):
         raise RequestRefused(ErrorCode.POLICY_VIOLATION, "Another service writes this backup.")
     return [claimed._replace(head=present.head, point_ms=present.point_ms).record()]
 
@@ -55,18 +76,23 @@ def renew(image: MetadataImage, command: Json, now_ms: int) -> list[MetadataReco
 
 
 def forget(image: MetadataImage, command: Json, now_ms: int) -> list[MetadataRecord]:
-    """With `is_forced`, a running service loses the lease, and claims a new one that has no last entry."""
+    """With `is_forced`, a running service loses the lease, and claims a new one that has no last entry. So the window stays."""
     lease = backup_leases(image).get(lease_key(_text(command["url"])))
     if lease is None:
         return []
-    if lease.writer and abs(now_ms - lease.renewed_ms) < BACKUP_TAKEOVER_MS and not command.get("is_forced"):
+    if _is_held(lease, now_ms) and not command.get("is_forced"):
         raise RequestRefused(ErrorCode.POLICY_VIOLATION, "A service still writes this backup. Stop it first.")
-    return _removal_records(image, lease_key(lease.url))
+    key = lease_key(lease.url)
+    records = _removal_records(image, key)
+    if key in backup_windows(image) and not command.get("is_forced"):
+        records.append(window_record(key, None))
+    return records
 
 
 def removal_records(image: MetadataImage) -> list[MetadataRecord]:
     """For a cluster that becomes a standby or a fork, and so is not the one that the backups have."""
-    return [record for key in backup_leases(image) for record in _removal_records(image, key)]
+    records = [record for key in backup_leases(image) for record in _removal_records(image, key)]
+    return [*records, *(window_record(key, None) for key in backup_windows(image))]
 
 
 def expiry_records(image: MetadataImage, now_ms: int, lease_ms: int) -> list[MetadataRecord]:
@@ -76,6 +102,16 @@ def expiry_records(image: MetadataImage, now_ms: int, lease_ms: int) -> list[Met
         if not lease.is_expired and now_ms - lease.renewed_ms > max(lease_ms, BACKUP_TAKEOVER_MS):
             records += [lease._replace(writer="", head="", is_expired=True).record(), *lease_offset_records(image, key, {})]
     return records
+
+
+def _is_held(lease: BackupLease, now_ms: int) -> bool:
+    return bool(lease.writer) and abs(now_ms - lease.renewed_ms) < BACKUP_TAKEOVER_MS
+
+
+def _require_free_slot(leases: Sized) -> None:
+    if len(leases) >= BACKUPS_MAX:
+        message = f"The cluster already has {BACKUPS_MAX} backups. Remove one with `odradek backup forget`."
+        raise RequestRefused(ErrorCode.INVALID_CONFIG, message)
 
 
 def _removal_records(image: MetadataImage, key: str) -> list[MetadataRecord]:

@@ -96,6 +96,7 @@ class StandbyCommands:
             standby.ANNOUNCE: self._announce,
             standby.REPORT: self._report,
             standby.STORE_GAPS: self._store_gaps,
+            standby.CONFIGURE_BACKUP: self._configure_backup,
             standby.CLAIM_BACKUP: self._claim_backup,
             standby.RENEW_BACKUP: self._renew_backup,
             standby.FORGET_BACKUP: lambda command: backup_commands.forget(self.image, command, self.now_ms),
@@ -330,6 +331,10 @@ class StandbyCommands:
             # That cluster is still a standby, so a later promotion is a new decision of the operator.
             records.append(value_record(f"{stored.DISMISSED_STANDBY}{standby_id}", None))
         return [*records, *self._servers_records(standby_id, command), *lease_offset_records(self.image, standby_id, ends)]
+
+    def _configure_backup(self, command: Json) -> list[MetadataRecord]:
+        self._sender(command)
+        return backup_commands.configure(self.image, command, self.now_ms)
 
     def _claim_backup(self, command: Json) -> list[MetadataRecord]:
         self._sender(command)

@@ -6,18 +6,15 @@ still serves its clients.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from odradek.base.name_lists import counted
-from odradek.base.units import age_text, duration_text
+from odradek.base.units import age_text, duration_text, span_text
 from odradek.health.verdict import Level, Line, Problem
-from odradek.protocol.standby import BackupStatus
+from odradek.protocol.standby import BACKUP_DELAY_MS_MAX, BackupStatus
 
 if TYPE_CHECKING:
     from odradek.health.readings import Readings
-
-# How late a point, or the renewal of a lease, may be.
-DELAY_MS_MAX: Final = 60_000
 
 
 async def check_backup(readings: Readings, line: Line) -> None:
@@ -33,6 +30,8 @@ def backup_summary(backup: BackupStatus) -> str:
     parts = ["no point yet" if backup.point_age_ms is None else f"last point {age_text(backup.point_age_ms)} old"]
     if not backup.is_running:
         parts.append("stopped")
+    if backup.window_ms is not None:
+        parts.append(f"window {span_text(backup.window_ms)}")
     if backup.other_histories_count:
         parts.append(counted(backup.other_histories_count, "other history never expires", "other histories never expire"))
     # The screen truncates a long line.
@@ -46,11 +45,15 @@ def backup_problem(backup: BackupStatus) -> Problem | None:
     name, url = f"The backup to {backup.url}" if backup.url else "A backup", backup.url or "URL"
     loss = "It has no point." if backup.point_age_ms is None else f"Its last point is {duration_text(backup.point_age_ms)} old."
     cause = f"{backup.problem[:1].upper()}{backup.problem[1:]}." if backup.problem else ""
-    if not backup.is_running or backup.silence_ms > DELAY_MS_MAX:
+    if not backup.is_running and backup.problem:
+        title = f"{name} has not started" if backup.point_ms is None else f"{name} has stopped"
+        remedy = "Correct the cause. If the service no longer runs, start it with this command. If it is retired, run `backup forget`."
+        return Problem(Level.WARNING, title, f"{loss} {cause} {remedy}", ("backup", "run", url))
+    if not backup.is_running or backup.silence_ms > BACKUP_DELAY_MS_MAX:
         title = f"{name} has been silent for {duration_text(backup.silence_ms)}" if backup.is_running else f"{name} has stopped"
         remedy = "Check the service's log, or start it with `up --backup-to` or this command. If it is retired, run `backup forget`."
         return Problem(Level.WARNING, title, " ".join(filter(None, (loss, cause, remedy))), ("backup", "run", url))
-    is_stale = backup.point_age_ms is not None and backup.point_age_ms > backup.interval_ms + DELAY_MS_MAX
+    is_stale = backup.point_age_ms is not None and backup.point_age_ms > backup.interval_ms + BACKUP_DELAY_MS_MAX
     if backup.problem:
         verb = "verify" if "the object " in backup.problem else "list"
         return Problem(Level.WARNING, f"{name} is failing", f"{cause} {loss} The service keeps retrying.", ("backup", verb, url))

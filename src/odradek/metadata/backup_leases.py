@@ -2,6 +2,9 @@
 
 A lease keeps tombstones as a standby's does. It also names the one service that writes the backup, and its last entry. Once a lease has
 expired, it keeps nothing, but the status reports the backup until it runs again or an operator runs `odradek backup forget`.
+A backup that has never started has such an expired lease too.
+
+The window has a separate key, because a controller drops the fields that it does not know when it renews a lease.
 """
 
 from __future__ import annotations
@@ -15,6 +18,7 @@ from odradek.metadata.standby_state import value_record, values_under
 from odradek.protocol.internal_records.metadata import ConfigRecord
 
 BACKUP: Final = "backup."
+WINDOW: Final = "backup_window."
 KEY_DIGITS: Final = 16
 
 
@@ -39,6 +43,15 @@ class BackupLease(NamedTuple):
 def lease_key(url: str) -> str:
     """It takes the place of a standby's cluster id, in snapshots and in the lease's offsets."""
     return BACKUP + sha256(url.encode()).hexdigest()[:KEY_DIGITS]
+
+
+def window_record(key: str, window_ms: int | None) -> ConfigRecord:
+    return value_record(WINDOW + key.removeprefix(BACKUP), None if window_ms is None else str(window_ms))
+
+
+def backup_windows(image: MetadataImage) -> dict[str, int]:
+    """How long each backup keeps its points, in milliseconds, by `lease_key`."""
+    return {BACKUP + digest: int(text) for digest, text in values_under(image, WINDOW).items()}
 
 
 def backup_leases(image: MetadataImage) -> dict[str, BackupLease]:

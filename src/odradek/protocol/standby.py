@@ -86,6 +86,7 @@ SYNC: Final = "sync"
 # The command of a primary's broker that has accepted `gaps` in its logs (`metadata/standby_gaps.py`).
 STORE_GAPS: Final = "store_gaps"
 # Commands of a backup service.
+CONFIGURE_BACKUP: Final = "configure_backup"
 CLAIM_BACKUP: Final = "claim_backup"
 RENEW_BACKUP: Final = "renew_backup"
 OPERATOR_COMMANDS: Final = (FOLLOW, PROMOTE, CANCEL, REMOVE, FORGET_BACKUP)
@@ -98,6 +99,8 @@ INCOMPLETE: Final = "incomplete"
 POINT_AGE_MS_MAX: Final = 60_000
 # Another service takes over a backup whose lease has not been renewed for this long.
 BACKUP_TAKEOVER_MS: Final = 20_000
+# How late a backup's point, or the renewal of its lease, may be.
+BACKUP_DELAY_MS_MAX: Final = 60_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -116,6 +119,8 @@ class BackupStatus:
     problem: str
     # The other histories in the bucket, which this service never expires.
     other_histories_count: int = 0
+    # None until a service has stored it.
+    window_ms: int | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -214,7 +219,7 @@ class StandbyStatus:
             known[name] = tuple(known.get(name, ()))
         if known.get("backups") is not None:
             names = [field.name for field in fields(BackupStatus)]
-            known["backups"] = tuple(BackupStatus(**{name: backup[name] for name in names}) for backup in known["backups"])
+            known["backups"] = tuple(BackupStatus(**{name: backup[name] for name in backup.keys() & names}) for backup in known["backups"])
         return cls(**known)
 
 

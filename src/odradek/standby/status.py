@@ -6,7 +6,7 @@ from typing import Final
 
 from odradek.config.broker.standby_link import StandbyLink
 from odradek.metadata import standby_state as stored
-from odradek.metadata.backup_leases import BACKUP, backup_leases
+from odradek.metadata.backup_leases import BACKUP, backup_leases, backup_windows
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.standby_offsets import later_point, leases_of
 from odradek.metadata.standby_reports import reported_troubles
@@ -106,17 +106,20 @@ def standby_status(image: MetadataImage, cluster_id: str, now_ms: int) -> Standb
 
 
 def backup_statuses(image: MetadataImage, now_ms: int) -> tuple[BackupStatus, ...]:
+    """After a backward step of the clock, the last point is in the future. It must not count as new until the clock reaches it."""
+    windows_ms = backup_windows(image)
     return tuple(
         BackupStatus(
             id=key.removeprefix(BACKUP),
             url=lease.url,
             interval_ms=lease.interval_ms,
             point_ms=lease.point_ms,
-            point_age_ms=None if lease.point_ms is None else max(0, now_ms - lease.point_ms),
+            point_age_ms=None if lease.point_ms is None else abs(now_ms - lease.point_ms),
             is_running=bool(lease.writer),
             silence_ms=abs(now_ms - lease.renewed_ms),
             problem=lease.problem,
             other_histories_count=lease.other_histories_count,
+            window_ms=windows_ms.get(key),
         )
         for key, lease in sorted(backup_leases(image).items())
     )

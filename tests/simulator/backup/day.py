@@ -20,7 +20,8 @@ from odradek.backup.format import Base, encode_header
 from odradek.backup.names import history_name
 from odradek.backup.service import BackupService
 from odradek.backup.source import Taken
-from odradek.backup.writer import INTERVAL_MS_DEFAULT, WINDOW_MS_DEFAULT, Settings
+from odradek.backup.window import WINDOW_MS_DEFAULT
+from odradek.backup.writer import INTERVAL_MS_DEFAULT, Settings
 from odradek.buckets.bucket import StoredObject
 from odradek.client.admin.core.topic_calls import NewTopic
 from tests.simulator.backup.services import URL

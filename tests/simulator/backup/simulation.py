@@ -209,6 +209,9 @@ class _Run:
             reader = self._reader()
             points = [] if reader is None else reader.history.points
             self._check_window(points)
+            for earlier, later in pairwise(points):
+                if self._span(later).returned_ms < self._span(earlier).requested_ms:
+                    raise BrokenPromise(checks.IN_ORDER, f"{later} follows {earlier}")
             for name in points:
                 checks.check_objects_listed(reader, name)
             for name in sorted({points[0], self._rng.choice(points), *(set(points) - checked)}) if points else ():

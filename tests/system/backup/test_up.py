@@ -166,6 +166,23 @@ def test_unmounted_folder_is_not_replaced_until_the_backup_is_forgotten(tmp_path
         wait_for_output(east.process, f"Odradek backs up to file://{bucket}")
 
 
+@pytest.mark.parametrize(("url", "cause"), [("file/bucket", "Cannot create the backup's folder"), ("file", "is a file")])
+def test_backup_that_cannot_start_is_in_the_status_and_the_metrics_with_its_window(tmp_path, url, cause):
+    (tmp_path / "file").write_text("")
+    with Region(tmp_path, "east", services=["metrics"]) as east:
+        east.start("--backup-to", url, "--backup-window", "30d")
+
+        def unwrapped_status():
+            return " ".join(run_line("odradek status --timeout 30s --context east").out.split())
+
+        status = wait_until(unwrapped_status, cause, accept=lambda output: cause in output)
+        assert ("has not started" in status, "window 30d" in status) == (True, True)
+        assert f'odradek_backup_has_point{{url="file://{tmp_path / url}"}} 0' in east.get("metrics", "/metrics")[1]
+        (tmp_path / "file").unlink()
+        wait_for_status(east, "backup      ok")
+        assert histories(url)[0]["window_ms"] == 30 * 86_400_000
+
+
 def test_two_clusters_and_two_histories_share_a_bucket_without_overwriting(tmp_path):
     with Region(tmp_path, "east") as east, Region(tmp_path, "west") as west, Region(tmp_path, "other") as other:
         east.start("--backup-to", "bucket")

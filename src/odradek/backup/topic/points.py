@@ -15,6 +15,7 @@ from typing import Final, final
 
 from odradek.backup.batches import read_batches, retrying
 from odradek.backup.errors import BackupError, DamagedObject
+from odradek.backup.gaps import choice_warnings
 from odradek.backup.histories import choose_point, histories_in
 from odradek.backup.names import ObjectName, parse_name, point_time_text
 from odradek.backup.reader import ClusterState, HistoryReader
@@ -77,13 +78,14 @@ class Points:
     def choose(self, topic: str, at_ms: int | None, history_name: str | None) -> tuple[Point, list[str]]:
         """A point that has the topic, and what the user should know about this choice."""
         latest = choose_point(self._histories, at_ms, history_name)
-        names = [name for name in self._histories[latest.history].points if name <= latest]
+        all_names = self._histories[latest.history].points
+        names = all_names[: all_names.index(latest) + 1]
         point = self._last_with(topic, names, len(names))
         if point is None:
             others = "; the bucket has other histories, which --history selects" if len(self._histories) > 1 else ""
             raise BackupError(f'no point of {latest.history} up to {point_time_text(latest.time_ms)} has a topic "{topic}"{others}')
         chosen_time = point_time_text(point.state.name.time_ms)
-        notes = []
+        notes = list(choice_warnings(all_names, latest, at_ms))
         if point.state.name != latest:
             if at_ms is not None:
                 raise BackupError(f'topic "{topic}" did not exist at that time; the last earlier point that has it is from {chosen_time}')
@@ -117,7 +119,9 @@ class Points:
             end -= 1
             catalog = point.state.entry.catalog
             if isinstance(catalog, str):
-                end = bisect_left(names, point.reader.listed(catalog), hi=end)
+                first = point.reader.listed(catalog)
+                while end and names[end - 1].writer == first.writer and names[end - 1].sequence >= first.sequence:
+                    end -= 1
         return None
 
     def _predecessor(self, topic: str, point: Point, names: Sequence[ObjectName]) -> Point | None:

@@ -21,7 +21,7 @@ from odradek.config.broker.security_settings import AUTHORIZER_CLASS_NAME
 from odradek.config.broker.standby_link import ENCRYPTED, KEY_ID, SHARED_SECRET, StandbyLink
 from odradek.controller.fork import stops_copied_connectors
 from odradek.metadata import standby_state as stored
-from odradek.metadata.backup_leases import BACKUP, backup_leases
+from odradek.metadata.backup_leases import BACKUP, backup_leases, backup_windows
 from odradek.metadata.restore_generation import generation_of
 from odradek.metadata.standby_offsets import leases_of, point_texts
 from odradek.protocol import standby
@@ -96,11 +96,15 @@ def _status(node: Node, context: RequestContext) -> Json:
 
 def _backup_details(node: Node, key: str, context: RequestContext) -> Json:
     """What a backup needs in addition to a standby's snapshot."""
-    lease = backup_leases(node.image).get(key)
+    leases, windows_ms = backup_leases(node.image), backup_windows(node.image)
+    lease = leases.get(key)
     return {
         "time_ms": node.clock.now_ms(),
         "writer": "" if lease is None else lease.writer,
         "head": "" if lease is None else lease.head,
+        "heads": [other.head for other in leases.values() if other.head],
+        "window_ms": windows_ms.get(key),
+        "longest_window_ms": max(windows_ms.values(), default=None),
         "is_secured": bool(node.configuration.static[AUTHORIZER_CLASS_NAME]) or context.principal != ANONYMOUS,
         "secret_id": "" if node.credentials is None else node.credentials.used_id or "",
         "release": __version__,

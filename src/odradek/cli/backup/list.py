@@ -1,17 +1,21 @@
-"""`odradek backup list`: shows the histories in a bucket, and the times that each can restore. It reads only the listing."""
+"""`odradek backup list`: shows the histories in a bucket, and the times that each can restore."""
 
 from __future__ import annotations
 
 import argparse
+from collections.abc import Iterator
 
+from odradek.backup.gaps import gaps_in
 from odradek.backup.histories import History, histories_in
 from odradek.backup.names import point_time_text
-from odradek.base.units import bytes_text
+from odradek.backup.window import recorded_window_ms
+from odradek.base.units import bytes_text, span_text
 from odradek.cli.backup.bucket_options import add_bucket_arguments, backup_failures, bucket_of
 from odradek.cli.output.report import add_output_argument, listing
 from odradek.cli.output.table import JSON, Row
 
-COLUMNS = ("history", "first_point", "last_point", "points", "size")
+COLUMNS = ("history", "first_point", "last_point", "points", "window", "size")
+GAPS_SHOWN_MAX = 5
 OLD_HISTORIES = "A history expires only while its service runs. Delete the folder of an earlier one when you no longer need it."
 
 
@@ -22,33 +26,49 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(options: argparse.Namespace) -> int:
     with backup_failures():
-        histories = histories_in(bucket_of(options).objects())
+        bucket = bucket_of(options)
+        histories = histories_in(bucket.objects())
+        windows_ms = {name: recorded_window_ms(bucket, history) for name, history in histories.items()}
     ordered = sorted(histories.values(), key=lambda history: max((name.time_ms for name in history.sizes), default=0))
-    rows = [_data(history) if options.output == JSON else _row(history) for history in ordered]
+    row_of = _data if options.output == JSON else _row
+    rows = [row_of(history, windows_ms[history.name]) for history in ordered]
     report = listing(options.output, COLUMNS, rows, none=f"{options.url} has no backup")
+    if options.output != JSON:
+        report.notes += [note for history in ordered for note in _gap_notes(history)]
     if len(histories) > 1 and options.output != JSON:
         report.notes.append(OLD_HISTORIES)
     return report.show()
 
 
-def _data(history: History) -> Row:
+def _gap_notes(history: History) -> Iterator[str]:
+    gaps = gaps_in(history.points)
+    if len(gaps) > GAPS_SHOWN_MAX:
+        yield f"{history.name} has {len(gaps)} gaps; these are the last {GAPS_SHOWN_MAX}, and -o json has all"
+    for start_ms, end_ms in gaps[-GAPS_SHOWN_MAX:]:
+        yield f"{history.name} has a gap from {point_time_text(start_ms)} to {point_time_text(end_ms)}"
+
+
+def _data(history: History, window_ms: int | None) -> Row:
     points = history.points
     return {
         "history": history.name,
         "first_point_ms": points[0].time_ms if points else None,
         "last_point_ms": points[-1].time_ms if points else None,
         "points": len(points),
+        "window_ms": window_ms,
+        "gaps": [{"start_ms": start_ms, "end_ms": end_ms} for start_ms, end_ms in gaps_in(points)],
         "objects": history.objects_count,
         "size_bytes": history.size_bytes,
     }
 
 
-def _row(history: History) -> Row:
+def _row(history: History, window_ms: int | None) -> Row:
     points = history.points
     return {
         "history": history.name,
         "first_point": point_time_text(points[0].time_ms) if points else None,
         "last_point": point_time_text(points[-1].time_ms) if points else None,
         "points": len(points),
+        "window": None if window_ms is None else span_text(window_ms),
         "size": bytes_text(history.size_bytes),
     }

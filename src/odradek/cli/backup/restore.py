@@ -21,6 +21,7 @@ from msgspec.structs import replace
 
 from odradek.backup.batches import retrying
 from odradek.backup.errors import DamagedObject
+from odradek.backup.gaps import choice_warnings
 from odradek.backup.histories import History, choose_point
 from odradek.backup.names import ObjectName, point_time_text
 from odradek.backup.original_check import has_advanced, observation_ms, replaced_histories
@@ -146,6 +147,9 @@ def _restore(options: argparse.Namespace, target: Target, bucket: Bucket, thread
     restore = Restore(reader, state, plan, nodes, threads, time.sleep)
     sizes = restore.sizes()
     print("\n".join(plan_lines(state, plan, sum(sizes.values()), clock.now_ms())), flush=True)
+    if earlier_plan is None:
+        for warning in choice_warnings(reader.history.points, point, at_ms):
+            print(f"warning: {warning}")
     if isinstance(target, ConfiguredNode):
         for line in changed_default_lines(state, target.settings):
             print(line)

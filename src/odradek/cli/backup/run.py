@@ -11,18 +11,18 @@ import asyncio
 import logging
 import random
 import signal
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from pathlib import Path
 from typing import Final
 
 from odradek.backup.folder import BackupFolder
 from odradek.backup.metrics import families
 from odradek.backup.service import BackupService
-from odradek.backup.writer import INTERVAL_MS_DEFAULT, WINDOW_MS_DEFAULT, Settings
+from odradek.backup.source import CLUSTER_ERRORS, Source, cluster_status
+from odradek.backup.writer import INTERVAL_MS_DEFAULT, Settings
 from odradek.base.allocator_tuning import keep_freed_memory
 from odradek.base.path_checks import is_regular_file
 from odradek.base.periodic_collection import periodic_collection
@@ -54,7 +54,7 @@ FIRST_POINT_CHECK_S: Final = 0.5
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_bucket_arguments(parser)
     span = span_type(unit=None)
-    parser.add_argument("--window", type=span, default=WINDOW_MS_DEFAULT, metavar="TIME", help="keep every point this long; default: 7d")
+    parser.add_argument("--window", type=span, metavar="TIME", help="keep points this long; default: unchanged, or 7d")
     parser.add_argument("--interval", type=span, default=INTERVAL_MS_DEFAULT, metavar="TIME", help="between two points; default: 8s")
     add_bootstrap_arguments(parser)
     parser.add_argument("--metrics-port", type=metrics_address, metavar="[HOST:]PORT", help="serve /metrics, /livez and /readyz")
@@ -69,13 +69,18 @@ def run(options: argparse.Namespace) -> int:
 
 def run_service(options: argparse.Namespace, report: Callable[[str], None] | None) -> int:
     """`report` is set under `odradek up`, and replaces the ready line."""
-    if not INTERVAL_MS_MIN <= options.interval <= options.window:
+    if options.interval < INTERVAL_MS_MIN or (options.window is not None and options.interval > options.window):
         raise CommandFailed(f"--interval must be between {INTERVAL_MS_MIN}ms and --window", code=ExitCode.WRONG_USAGE)
-    bucket = bucket_of(options, may_be_new=True)
+    try:
+        bucket = bucket_of(options, may_be_new=True)
+        _reject_file(options.url)
+    except CommandFailed as failure:
+        if report is not None:
+            asyncio.run(_report_failure(options, failure.what))
+        raise
     threads = ThreadPoolExecutor(THREADS, "backup")
     settings = Settings(url=options.url, bucket=bucket, threads=threads, interval_ms=options.interval, window_ms=options.window)
     if (directory := folder_of(options.url)) is not None:
-        _reject_file(directory)
         folder = BackupFolder(bucket, directory)
         settings = replace(settings, bucket=folder, prepare=folder.prepare)
     try:
@@ -86,17 +91,34 @@ def run_service(options: argparse.Namespace, report: Callable[[str], None] | Non
     return ExitCode.DONE
 
 
-def _reject_file(directory: Path) -> None:
-    if is_regular_file(directory):
+async def _report_failure(options: argparse.Namespace, problem: str) -> None:
+    """`odradek up` keeps serving while it restarts this process, so the cluster's status has to show why there is no backup."""
+    with suppress(*CLUSTER_ERRORS):
+        async with _pool_of(options) as pool:
+            requester = Requester(pool)
+            status = await cluster_status(requester)
+            if status.accepts_writes:
+                await Source(requester, status.cluster_id, options.url).configure(options.interval, options.window, problem=problem)
+
+
+def _pool_of(options: argparse.Namespace) -> NodePool:
+    return NodePool(parse_addresses(options.bootstrap), ClientIdentity(CLIENT_ID, VERSION), connector=connector_of(options))
+
+
+def _reject_file(url: str) -> None:
+    directory = folder_of(url)
+    if directory is not None and is_regular_file(directory):
         raise CommandFailed(f"{directory} is a file, and a backup needs a folder", code=ExitCode.WRONG_USAGE)
 
 
 async def _back_up(options: argparse.Namespace, settings: Settings, report: Callable[[str], None] | None) -> None:
-    identity = ClientIdentity(CLIENT_ID, VERSION)
-    async with NodePool(parse_addresses(options.bootstrap), identity, connector=connector_of(options)) as pool:
+    async with _pool_of(options) as pool:
         if report is None:
             await pool.to_any(CONNECT_TIMEOUT_S)
-        is_store_usable = await _check_store(settings, may_exit=report is None)
+        store_check = asyncio.create_task(_check_store(settings, may_exit=report is None))
+        # Under `odradek up`, a store that does not respond must not keep the backup out of the status.
+        if report is None:
+            await store_check
         service = BackupService(settings, Requester(pool), random.SystemRandom())
         endpoint = None if options.metrics_port is None else MetricsEndpoint(options.metrics_port)
         if endpoint is not None:
@@ -106,8 +128,9 @@ async def _back_up(options: argparse.Namespace, settings: Settings, report: Call
         ready_line = f"Odradek backs up to {settings.url}{served}   stop: Ctrl-C"
         on_ready = partial(print_line, ready_line) if report is None else partial(report, settings.url)
         try:
-            await _run_until_stopped(service, on_ready, is_store_usable=is_store_usable)
+            await _run_until_stopped(service, on_ready, store_check)
         finally:
+            store_check.cancel()
             if endpoint is not None:
                 endpoint.close()
 
@@ -132,13 +155,13 @@ async def _check_store(settings: Settings, *, may_exit: bool) -> bool:
     return True
 
 
-async def _run_until_stopped(service: BackupService, on_ready: Callable[[], None], *, is_store_usable: bool) -> None:
+async def _run_until_stopped(service: BackupService, on_ready: Callable[[], None], store_check: Awaitable[bool]) -> None:
     is_stopped = asyncio.Event()
     for number in (signal.SIGINT, signal.SIGTERM):
         asyncio.get_running_loop().add_signal_handler(number, is_stopped.set)
     running = asyncio.create_task(service.run())
     stopping = asyncio.create_task(_store_last_point(service, is_stopped))
-    announcing = asyncio.create_task(_announce(service, on_ready, is_store_usable=is_store_usable))
+    announcing = asyncio.create_task(_announce(service, on_ready, store_check))
     with periodic_collection():
         await asyncio.wait([running, stopping], return_when=asyncio.FIRST_COMPLETED)
     announcing.cancel()
@@ -148,8 +171,9 @@ async def _run_until_stopped(service: BackupService, on_ready: Callable[[], None
         await running
 
 
-async def _announce(service: BackupService, on_ready: Callable[[], None], *, is_store_usable: bool) -> None:
+async def _announce(service: BackupService, on_ready: Callable[[], None], store_check: Awaitable[bool]) -> None:
     """After a store has failed its check, only a point proves that it works."""
+    is_store_usable = await store_check
     await service.has_started.wait()
     while not is_store_usable and service.point_ms is None:
         await asyncio.sleep(FIRST_POINT_CHECK_S)

@@ -7,21 +7,23 @@ import json
 import random
 import shlex
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from concurrent.futures import Executor
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from odradek.backup.batches import retrying
 from odradek.backup.comparison import ClusterComparison, bucket_differences, compare_with_cluster
+from odradek.backup.gaps import choice_warnings, spacing_ms_max
 from odradek.backup.histories import History, choose_point
-from odradek.backup.names import history_name, point_time_text
+from odradek.backup.names import ObjectName, history_name, point_time_text
 from odradek.backup.reader import ClusterState, HistoryReader
 from odradek.backup.restore import Restore
 from odradek.backup.restore_plan import new_plan
 from odradek.backup.restored_logs import NodeDirectories
 from odradek.base.clock import SystemClock
 from odradek.base.name_lists import counted
+from odradek.base.units import duration_text
 from odradek.buckets.bucket import Bucket
 from odradek.cli.backup.restore_report import Progress, check_space
 from odradek.cli.common.cluster_command import on_cluster
@@ -30,7 +32,8 @@ from odradek.cli.output.status_line import status_line
 from odradek.cli.output.table import JSON
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.client.admin.admin_client import AdminClient
-from odradek.protocol.standby import StandbyStatus
+from odradek.metadata.backup_leases import BACKUP, lease_key
+from odradek.protocol.standby import BACKUP_DELAY_MS_MAX, BackupStatus, StandbyStatus
 from odradek.storage.files.filesystem import RealFileSystem
 
 
@@ -62,8 +65,14 @@ def restore_and_compare(
     if own_history is not None and own_history not in histories:
         help_line = "select the cluster that was backed up with --context or -b, or use --restore instead"
         raise CommandFailed(f"this cluster's history is {own_history}, and the bucket has {', '.join(histories)}", help_line=help_line)
-    point = choose_point(histories, None if options.at is None else options.at.position.timestamp_ms, own_history or options.history)
+    at_ms = None if options.at is None else options.at.position.timestamp_ms
+    point = choose_point(histories, at_ms, own_history or options.history)
     reader = HistoryReader(bucket, histories[point.history])
+    points = reader.history.points
+    backups = () if status is None else status.backups or ()
+    backup = next((backup for backup in backups if BACKUP + backup.id == lease_key(options.url)), None)
+    # Before the restore, which can take hours.
+    outdated = None if status is None or at_ms is not None else outdated_default(points, backup, SystemClock().now_ms())
     state = retrying(reader.state_at, time.sleep)(point)
     with TemporaryDirectory(prefix="odradek-verify-") as folder:
         _restore(reader, state, histories, folder, threads)
@@ -71,10 +80,43 @@ def restore_and_compare(
         comparison = None if status is None else _compare(options, state, Path(folder))
     if status is not None and comparison is not None:
         differences += comparison.differences
-        stored_ms = next((backup.point_ms for backup in status.backups or () if backup.url == options.url), None)
-        if stored_ms is not None and all(listed.time_ms != stored_ms for listed in reader.history.points):
+        stored_ms = None if backup is None else backup.point_ms
+        if stored_ms is not None and all(listed.time_ms != stored_ms for listed in points):
             differences.append(f"the cluster has stored a point at {point_time_text(stored_ms)}, which the bucket lacks")
-    return _report(options, state, differences, comparison)
+    report = _report(options, state, differences, comparison)
+    report.notes += choice_warnings(points, point, at_ms)
+    if outdated is not None:
+        report.failures.append(outdated)
+    return report
+
+
+def outdated_default(points: Sequence[ObjectName], backup: BackupStatus | None, now_ms: int) -> CommandFailed | None:
+    """Why a restore without --at would lose more than it should.
+
+    `backup` is None if the cluster has no backup at this URL. It was read before the listing, so the service may have stored a later point.
+    """
+    default = points[-1]
+    what = f"a restore would use the point of {point_time_text(default.time_ms)}"
+    age_ms, allowed_ms = abs(now_ms - default.time_ms), spacing_ms_max(points)
+    if backup is not None and backup.point_ms is not None and backup.point_age_ms is not None:
+        allowed_ms = backup.interval_ms + BACKUP_DELAY_MS_MAX
+        # The cluster's clock decides, because it has set the times of the points.
+        age_ms = min(backup.point_age_ms, abs(backup.point_ms + backup.point_age_ms - default.time_ms))
+        stored = next((point for point in reversed(points) if point.time_ms == backup.point_ms), None)
+        later_ms = default.time_ms - backup.point_ms
+        if stored is not None and default.writer != stored.writer and not 0 <= later_ms <= backup.point_age_ms + allowed_ms:
+            stored_time = point_time_text(backup.point_ms)
+            return CommandFailed(
+                f"{what}, but the cluster's last point is from {stored_time}",
+                why="the bucket has points from another location or from a wrong clock",
+                help_line=f"restore with --at {stored_time}, or move the objects of the writer {default.writer} out of the bucket",
+            )
+    if age_ms <= allowed_ms:
+        return None
+    help_line = "`odradek status` shows the cause; to check an old point on purpose, add --at"
+    if backup is None:
+        help_line = "this cluster does not back up to this URL; to check an old point on purpose, add --at"
+    return CommandFailed(f"{what}, which is {duration_text(age_ms)} old", help_line=help_line)
 
 
 def _restore(reader: HistoryReader, state: ClusterState, histories: Mapping[str, History], folder: str, threads: Executor) -> None:

@@ -67,7 +67,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--standby-of", metavar="CONTEXT", help="run as a read-only standby of this cluster")
     parser.add_argument("--accept-data-loss", action="store_true", help="rejoin although unreplicated partitions are lost")
     parser.add_argument("--backup-to", metavar="URL", help="back up continuously to this folder or bucket")
-    parser.add_argument("--backup-window", type=span_type(unit=None), metavar="TIME", help="keep every point this long; default: 7d")
+    parser.add_argument(
+        "--backup-window", type=span_type(unit=None), metavar="TIME", help="keep points this long; default: unchanged, or 7d"
+    )
     parser.add_argument("--data", type=Path, metavar="DIR", help="data directory; default: ~/.local/share/odradek")
     parser.add_argument("--host", help=f"address to listen on, or 0.0.0.0; default: {HOST_DEFAULT}")
     parser.add_argument("--port", type=port_number, help=f"default: {PORT_DEFAULT}; 0 picks a free port")
