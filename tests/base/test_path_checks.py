@@ -35,10 +35,11 @@ def test_source_does_not_use_the_methods_that_hide_errors():
 
     users = {path.relative_to(package).as_posix() for path in package.rglob("*.py") if method.search(path.read_text(encoding="utf-8"))}
 
-    # The first two only describe the installation. The others call methods of SQLAlchemy, `os.DirEntry` and PyIceberg.
+    # The first two only describe the installation. The others call methods of our `Destination`, SQLAlchemy, `os.DirEntry` and PyIceberg.
     assert users == {
         "base/interpreted.py",
         "base/release.py",
+        "cli/topic/export_run.py",
         "connect/connectors/jdbc/new_rows.py",
         "storage/files/filesystem.py",
         "tables/table_location.py",

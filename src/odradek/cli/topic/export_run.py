@@ -19,7 +19,6 @@ import pyarrow as pa
 
 from odradek.base.errors import CorruptRecords
 from odradek.base.identifiers import TopicPartition
-from odradek.base.path_checks import path_exists
 from odradek.base.units import bytes_text, duration_text
 from odradek.cli.common.chosen_registry import chosen_registry
 from odradek.cli.common.cluster_command import Report, on_cluster
@@ -110,7 +109,7 @@ def _existing(target: Destination, options: argparse.Namespace) -> ExistingFiles
     if target.is_file:
         if options.resume:
             raise CommandFailed("--resume is for a directory, and --to names a file", code=ExitCode.WRONG_USAGE)
-        if not options.overwrite and path_exists(target):
+        if not options.overwrite and target.exists():
             raise CommandFailed(f"{options.to} exists", help_line="--overwrite replaces it")
         return None
     if options.overwrite:
