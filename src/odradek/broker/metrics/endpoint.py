@@ -100,8 +100,8 @@ class MetricsEndpoint:
             self._exchanges[exchange] = writer
             exchange.add_done_callback(lambda ended: self._exchanges.pop(ended, None))
 
-        # Without a free file descriptor, asyncio schedules `backlog` retries for each failure, so the retries would multiply.
-        self._server = await asyncio.start_server(begin, sock=self._socket, limit=HEAD_BYTES_MAX, backlog=1)
+        # Without a free file descriptor, asyncio schedules `backlog + 1` retries for each failure, so the retries would multiply.
+        self._server = await asyncio.start_server(begin, sock=self._socket, limit=HEAD_BYTES_MAX, backlog=0)
         self._socket.listen()
 
     def close(self) -> None:
