@@ -30,7 +30,13 @@ def avro_decoder(schema: Any) -> Callable[[bytes], Any]:
     """`schema` was parsed by fastavro, and defines all of its named types."""
 
     def decode_with_fastavro(payload: bytes) -> Any:
-        return fastavro.schemaless_reader(io.BytesIO(payload), schema, None)
+        try:
+            return fastavro.schemaless_reader(io.BytesIO(payload), schema, None)
+        except RecursionError:
+            # The compiled reader stops after 100 nested optional records, such as those of a linked list.
+            from fastavro import _read_py
+
+            return _read_py.schemaless_reader(io.BytesIO(payload), schema, None)
 
     if _decoding is None:
         return decode_with_fastavro
