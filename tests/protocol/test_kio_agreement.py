@@ -25,16 +25,6 @@ KINDS: dict[str, LoadableEntityType] = {
 }
 # Fields that Kafka renamed after kio's release.
 FORMER_NAMES = {"generation_id_or_member_epoch": "generation_id", "acceptable_recovery_lag_legacy": "acceptable_recovery_lag"}
-# What Kafka added after kio's release. The generated requests compare these with Apache Kafka itself.
-NEWER_THAN_KIO = {
-    "ApiVersions": 5,
-    "DeleteGroups": 3,
-    "StreamsGroupDescribe": 1,
-    "StreamsGroupHeartbeat": 1,
-    "StreamsGroupTopologyDescriptionUpdate": 0,
-    "TxnOffsetCommit": 6,
-    "UnregisterController": 0,
-}
 
 
 def kio_name(entry: Entry) -> str:
@@ -71,9 +61,8 @@ def test_kio_knows_every_api_in_every_version() -> None:
         for version in entry.versions
         if (entry.name, version) not in set(PAIRS)
     }
-    newer = {(name + kind, version) for name, version in NEWER_THAN_KIO.items() for kind in ("Request", "Response")}
     # The others live in files, not on the wire.
-    assert missing == newer | {("ProducerSnapshot", 1), ("QuorumStateData", 0), ("QuorumStateData", 1)}
+    assert missing == {("ProducerSnapshot", 1), ("QuorumStateData", 0), ("QuorumStateData", 1)}
 
 
 @pytest.mark.slow

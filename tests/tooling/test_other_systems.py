@@ -48,7 +48,7 @@ def test_connector_process_sets_no_memory_limit_on_macos():
     program = """
 import asyncio, sys
 from unittest.mock import AsyncMock, Mock
-from odradek.connect.tasks import process_task
+from odradek.connect.launching import process_task
 process_task.run_task, plan, host = AsyncMock(), Mock(), Mock()
 plan.resolved().config = {"name": "n", "connector.class": "C", **dict.fromkeys(sys.argv[1:], "100000000")}
 asyncio.run(process_task._run(plan, host))

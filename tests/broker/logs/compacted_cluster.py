@@ -81,3 +81,5 @@ async def abort_during_outage(cluster, machine):
 async def end_outage(cluster):
     await cluster.node(3).start()
     await cluster.scene.until_whole()
+    # That follows the newest metadata of any node. In virtual time, this lets the others receive it.
+    await asyncio.sleep(0.1)

@@ -66,7 +66,7 @@ JSON_FAULTS = (
 WRONG_VALUES = ("5", "abc", 1.5, 2.0, 7, -1, 2**31, 2**63, -(2**63) - 1, 10**400, True, [], {"a": 1}, "2021-02-30", "2021-03-28T24:00:00Z")
 WRONG_VALUES += ("2021-03-28 01:00", "2021-02-29T00:00:00Z", "2021-03-28T01:00:00.1234567Z", "2021-03-28T01:00:00+23:59", "infinity")
 # A pair selects the branch of a union, which keeps fastavro from checking the value.
-OUT_OF_RANGE = (("t", 300_000_000_000_000), ("t", 2**62), ("t", -(2**63)), ("a", 2**31 - 1), ("a", ("int", 2**40)), ("i", ("int", 2**40)))
+OUT_OF_RANGE = (("t", 300_000_000_000_000), ("t", 2**62), ("t", -(2**63)), ("a", 2**31 - 1), ("a", 2**40), ("i", 2**40))
 # The declaration of a stream's key column, and its format.
 KEYS = (None, None, ("STRING", "KAFKA"), ("BIGINT", "KAFKA"), ("STRING", "JSON"), ("BIGINT", "AVRO"))
 
@@ -142,9 +142,14 @@ class Values:
         rng = self._rng
         fault = rng.choice(("short", "long", "id", "header", "narrow", "text", "utf-8", "empty", "range", "range")) if is_faulty else None
         if fault == "range":
-            row = row | dict([rng.choice(OUT_OF_RANGE)])
+            name, value = rng.choice(OUT_OF_RANGE)
+            row = row | {name: value}
         version = {"narrow": 2, "text": 3}.get(fault, int(self._has_versions and rng.random() < 0.3))
         schema_id, schema = self._schemas[version]
+        if fault == "range" and value == 2**40:
+            # fastavro rejects such an int, but a long has the same encoding.
+            fields = [field | {"type": ["null", "long"]} if field["name"] == name else field for field in schema["fields"]]
+            schema = {"type": "record", "name": "Row", "fields": fields}
         out = io.BytesIO()
         fastavro.schemaless_writer(out, schema, row | {2: {"b": 5, "d": 0.1}, 3: {"i": "5"}}.get(version, {}))
         payload, prefix = out.getvalue(), struct.pack(">bi", 0, 999 if fault == "id" else schema_id)
