@@ -231,7 +231,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The target of the sink {{ $labels.connector }} lacks rows, or has outdated ones."
+          summary: "The target of the sink {{ $labels.connector }} has missing, outdated or extra rows."
           description: SHOW SINKS has the causes, and `odradek sink compare` lists the keys.
       - alert: OdradekSinkStale
         expr: odradek_connect_sink_staleness_seconds > 300 unless odradek_connect_sink_blocked > 0

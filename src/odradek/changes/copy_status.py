@@ -6,8 +6,12 @@ Phases, kinds and states are text in the structs, because a later release may ad
 from __future__ import annotations
 
 from enum import StrEnum
+from typing import Final
 
 import msgspec
+
+# The `problem` of a webhook's comparison.
+UNREADABLE_TARGET: Final = "the target cannot be read, so it cannot be compared"
 
 
 class CopyPhase(StrEnum):
@@ -16,7 +20,7 @@ class CopyPhase(StrEnum):
     # The source no longer has the table. The target keeps its rows.
     DROPPED = "dropped"
     STREAMING = "streaming"
-    # It follows its relation, but lacks some rows or has outdated ones. The `problem` has the causes.
+    # It follows its relation, but has missing, outdated or extra rows. The `problem` has the causes.
     DIFFERS = "differs"
     # The rest is not current. This one waits for a snapshot or a repair of the source.
     WAITING = "waiting"
@@ -53,6 +57,8 @@ class TableCopyStatus(msgspec.Struct, frozen=True):
     lag: int = 0
     # When its last whole comparison with the relation has ended.
     checked_ms: int | None = None
+    # How often the sink has repaired the copy automatically.
+    repairs: int = 0
 
 
 class TableComparison(msgspec.Struct, frozen=True):
@@ -69,6 +75,8 @@ class TableComparison(msgspec.Struct, frozen=True):
     keys: tuple[str, ...] = ()
     # Why it could not be compared, or still differs after a repair.
     problem: str = ""
+    # The extra rows whose keys the topic does not have, not even as deletes. They come first in `keys`.
+    foreign: int = 0
 
 
 class JobStatus(msgspec.Struct, frozen=True):

@@ -99,6 +99,8 @@ class RowBatch(NamedTuple):
     table: Table
     upserts: Sequence[Row] = ()
     deletes: Sequence[Key] = ()
+    # The fields of dropped or renamed columns that the rows may still have. Any other unknown field belongs to another writer.
+    former_fields: Sequence[str] = ()
 
     @property
     def upserted_keys(self) -> list[Key]:
@@ -117,3 +119,5 @@ class TableChange(NamedTuple):
     retyped: Sequence[tuple[Column, Column]]
     # The value that the existing rows have in an added column, unless it is NULL.
     defaults: Mapping[str, Any]
+    # Those of `RowBatch`, from earlier migrations.
+    former_fields: Sequence[str] = ()

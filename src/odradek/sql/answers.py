@@ -16,7 +16,7 @@ _Table: TypeAlias = tuple[str, Iterable[Sequence[object]]]
 
 # Programs unpack whole rows, so a released statement keeps its columns. Further ones appear with EXTENDED.
 _PLAIN_COLUMN_COUNTS: Final = {"views": 5, "database_sources": 7, "database_source": 5, "sinks": 6}
-# A plain listing also has this column. It comes last, so that the others keep their positions in both forms.
+# A plain listing also has this column. It follows the released ones, so that they keep their positions in both forms.
 _PLAIN_LAST_COLUMN: Final = "LAST_CHECK"
 
 
@@ -195,8 +195,9 @@ _TABLES: Final[dict[str, Callable[[Entity], _Table]]] = {
     "database_source": _database_source,
     "sinks": _listed(
         "sinks",
-        "NAME RELATION URL STATE STALENESS_SECONDS PROBLEM TABLES LAG CONNECTOR OWNER LAST_CHECK",
+        "NAME RELATION URL STATE STALENESS_SECONDS PROBLEM TABLES LAG CONNECTOR OWNER LAST_CHECK REPAIRS",
         *("name", "relation", "url", "state", "stalenessSeconds", "problem", "tableCount", "lag", "connector", "owner", "lastCheck"),
+        "repairs",
     ),
     "sink": _sink,
     "record_layout": _record_layout,

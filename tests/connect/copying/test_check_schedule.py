@@ -50,7 +50,7 @@ class Sink:
             self.session._checks._times(name)
 
     def open(self, name, shape, recent_rows):
-        relation = Mock(Relation, topic=name, shape=shape, readiness=Readiness.READY, is_backfilling=False, problem="")
+        relation = Mock(Relation, topic=name, shape=shape, readiness=Readiness.READY, is_backfilling=False, problem="", view_key=None)
         relation.name = name
         state = CopyState("id", name, name, shape, 0, {0: (1, "")}, is_complete=True)
         copy = TableCopy(relation, state, WithheldKeys(), recent_rows, self.target)
@@ -132,9 +132,19 @@ def test_comparison_clears_only_a_finding_from_before_its_start(monkeypatch, sta
     sink.rows["items"] = (1, 0)
     sink.inspect(after_s=10)
     status = JobStatus("", JobKind.VERIFY, JobState.DONE)
-    job = SimpleNamespace(status=status, remaining={"items": 0}, started_s={"items": sink.now_s + started_after_s})
+    job = SimpleNamespace(status=status, remaining={"items": (0, 0)}, started_s={"items": sink.now_s + started_after_s})
     asyncio.run(sink.session._checks.on_job_end(job))
     assert sink.status("items")[0] is phase
+
+
+def test_former_field_is_removed_only_with_the_extra_rows_that_a_repair_has_kept(monkeypatch):
+    sink = Sink(monkeypatch, ["items"])
+    copy, sink.target.write = sink.session.copies.by_relation["items"], AsyncMock(return_value=())
+    copy.state.former_fields = ("price",)
+    copy.on_repaired(has_foreign_rows=True)
+    for change in ((b"1", (1,), (1, 2)), (b"", (900,), None)):
+        asyncio.run(copy.write([change]))
+    assert [call.args[0].former_fields for call in sink.target.write.await_args_list] == [(), ("price",)]
 
 
 def test_sample_is_dropped_if_another_task_has_changed_the_key(monkeypatch):

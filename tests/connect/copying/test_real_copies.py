@@ -292,6 +292,27 @@ def test_copy_of_a_view_follows_replacements_and_is_repaired(stack, kind):
         stack.sink(view, target, "WITH (TAKE_OVER = TRUE)").await_equal(source, target, pair)
 
 
+def test_moved_view_loses_the_rows_of_its_former_topic_but_no_foreign_one(stack):
+    source, target = stack.database("postgresql"), stack.database("postgresql")
+    source.run("CREATE TABLE items (id int PRIMARY KEY, n int)", "INSERT INTO items SELECT n, n FROM generate_series(1, 4) n")
+    definition = (
+        f"CREATE OR REPLACE MATERIALIZED VIEW moved AS SELECT id, {{}} AS total FROM {source.name}.items WHERE id < {{}} GROUP BY id"
+    )
+    with stack.following(source):
+        stack.sql(definition.format("max(n)", 5))
+        sink = stack.sink("moved", target)
+        sink.await_equal(source, target, ("SELECT id FROM items", "SELECT id FROM moved"))
+        former_topic = sink.status()["tables"][0]["topic"]
+        target.run("INSERT INTO moved VALUES (900, 1)")
+        stack.sql(definition.format("max(n)::text", 3))
+        sink.await_status("blocked", "would destroy 1 extra row that the topic has not deleted")
+        assert target.rows("SELECT total FROM moved WHERE id = 900") == [(1,)]
+        target.run("DELETE FROM moved WHERE id = 900")
+        sink.await_equal(source, target, ("SELECT id, n::text FROM items WHERE id < 3", "SELECT * FROM moved"))
+        sink.await_status("streaming")
+        assert sink.status()["tables"][0]["topic"] != former_topic
+
+
 LISTS = """
     CREATE TYPE channel AS ENUM ('web');
     CREATE TABLE users (id int PRIMARY KEY, mail text NOT NULL, seat int NOT NULL UNIQUE, via channel, favorite int);
@@ -492,6 +513,9 @@ def test_sinks_check_their_copies_and_repair_or_report_what_they_find(stack):
             narrowed.await_status("differs", "was altered in the target, and its column price")
             assert "1 row is missing or outdated" in narrowed.differences("repair")["public.narrowed"]
             target.run(retypings[target].format("12,2"))
+            sinks["edited", target].await_equal(source, target, "SELECT id, price FROM edited WHERE id < 999")
+            sinks["edited", target].await_status("differs", "1 extra row that the topic has not deleted")
+            assert sinks["edited", target].differences("repair") == {"public.edited": (0, 1, 0)}
         for (name, target), sink in sinks.items():
             sink.await_equal(source, target, f"SELECT id, price FROM {name}")
             sink.await_status("streaming")
@@ -532,7 +556,7 @@ def test_copy_stops_at_deleted_records_until_its_table_is_emptied(stack):
         eventually(lambda: target.rows(query), [(3,), (4,)], timeout_s=WAIT_S)
 
 
-def test_copy_loses_its_deleted_rows_after_expired_tombstones_and_a_recreated_topic(stack):
+def test_copy_reports_its_deleted_rows_after_expired_tombstones_and_a_recreated_topic(stack):
     source, target = stack.database("postgresql"), stack.database("postgresql")
     source.run("CREATE TABLE items (id int PRIMARY KEY, n int)", "INSERT INTO items SELECT n, 0 FROM generate_series(1, 20) n")
     topic, query = f"{source.name}.public.items", "SELECT * FROM items"
@@ -550,6 +574,8 @@ def test_copy_loses_its_deleted_rows_after_expired_tombstones_and_a_recreated_to
 
         eventually(key_count, 10, timeout_s=WAIT_S)
         stack.sql(f"RESUME SINK {sink.name}")
+        sink.await_status("differs", "10 extra rows that the topic has not deleted")
+        assert sink.differences("repair") == {"public.items": (0, 10, 0)}
         sink.await_equal(source, target, query)
 
         stack.sql(f"PAUSE SINK {sink.name}")
@@ -557,6 +583,9 @@ def test_copy_loses_its_deleted_rows_after_expired_tombstones_and_a_recreated_to
         admin.delete_topics([topic]).single()
         source.run("DELETE FROM items WHERE id > 5", "INSERT INTO items VALUES (30, 1)")
         stack.sql(f"RESUME SINK {sink.name}")
+        sink.await_equal(source, target, f"{query} WHERE id NOT BETWEEN 6 AND 10")
+        # The new topic has the deletes only if the source has noticed the loss after them.
+        sink.differences("repair")
         sink.await_equal(source, target, query)
         sink.await_status("streaming")
 

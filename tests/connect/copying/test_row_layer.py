@@ -174,8 +174,22 @@ def test_comparison_reports_and_fixes_only_the_keys_that_have_not_changed():
     assert (result.rows, result.missing, result.extra, result.different, result.changed) == (5, 2, 2, 2, 2)
     assert 'missing {"id":3}' in result.keys
     comparison.add_changed(changes(deleted=[6, 8]))
-    assert sorted(change[1:] for change in comparison.take_fixes(10)) == [((2,), (2, same[0], "null")), ((3,), (3, *same)), ((4,), None)]
-    assert comparison.take_fixes(10) is None
+    fixes = comparison.take_fixes(10, deletes_foreign=True)
+    assert sorted(change[1:] for change in fixes) == [((2,), (2, same[0], "null")), ((3,), (3, *same)), ((4,), None)]
+    assert comparison.take_fixes(10, deletes_foreign=True) is None
+    comparison.close()
+
+
+@pytest.mark.parametrize(("deletes_foreign", "deleted"), [(False, [1, 2]), (True, [3, 1, 2])])
+def test_extra_row_is_foreign_unless_a_topic_has_its_key(deletes_foreign, deleted):
+    comparison = Comparison(Table(TableName("", "items"), (Column("id", RowType("int")),), ("id",)), None)
+    comparison.add_stored(((key,), (key,)) for key in (1, 2, 3, 4))
+    comparison.add_expected(changes((4,), deleted=[1]))
+    comparison.add_known([(2,), (4,)])
+    result = comparison.find_differences("items", "topic")
+    assert (result.extra, result.foreign, result.keys[0]) == (3, 1, 'extra {"id":3}')
+    assert comparison.count_unexplained(lambda _: False) == (2, 1)
+    assert [key for _, (key,), _ in comparison.take_fixes(10, deletes_foreign=deletes_foreign)] == deleted
     comparison.close()
 
 

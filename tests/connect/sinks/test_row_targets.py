@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 import httpx
 import pytest
 from msgspec.structs import replace
+from pyiceberg.types import StringType
 from redis import Redis
 
 from odradek.changes.rows import Column, RowBatch, RowType, Table, TableChange, TableName
@@ -123,8 +124,8 @@ def table_of(key, **types):
     return Table(TableName("", f"t{next(NUMBERS)}"), columns, key)
 
 
-async def apply(target, table, upserts=(), deletes=(), state="state"):
-    rejections = await target.write(RowBatch(table, upserts, deletes))
+async def apply(target, table, upserts=(), deletes=(), state="state", former_fields=()):
+    rejections = await target.write(RowBatch(table, upserts, deletes, former_fields))
     await target.commit({table.name: state})
     return rejections
 
@@ -189,7 +190,8 @@ async def migrate(target, old, new, rows, *, renamed=None, dropped=(), added=(),
         is_in_place = True
     except CannotAlter:
         await target.rebuild(change, "migrated")
-        await apply(target, new, rows, state="migrated")
+        former_fields = list(set(target.field_names(old)) - set(target.field_names(new)))
+        await apply(target, new, rows, state="migrated", former_fields=former_fields)
         is_in_place = False
     assert (await target.inspect(new.name)).state == "migrated"
     await assert_has(target, new, rows)
@@ -246,7 +248,7 @@ def test_a_copy_follows_a_decimal_that_grows_beyond_eighteen_digits(clickhouse_u
 
 
 @pytest.mark.parametrize("kind", ["search", "redis", "cluster"])
-def test_fields_of_the_targets_owner_are_no_difference_and_survive_a_repair(kind, request):
+def test_fields_of_the_targets_owner_are_no_difference_and_survive_a_write(kind, request):
     url, table = request.getfixturevalue(f"{kind}_url"), table_of(("id",), id=INT, a=TEXT, b=TEXT)
     name, rows = table.name.name, [(1, "x", None), (2, "y", "z")]
 
@@ -268,15 +270,92 @@ def test_fields_of_the_targets_owner_are_no_difference_and_survive_a_repair(kind
             await assert_has(target, table, rows)
             set_field("a", "edited")
             set_field("b", "edited")
-            if kind != "search":
-                redis("SET", f"{name}:3", "not a hash")
-            assert not await target.repair(RowBatch(table, [rows[0], (3, None, "new")], [(2,)]))
-            await target.commit({table.name: "repaired"})
+            assert not await apply(target, table, [rows[0], (3, None, "new")], [(2,)])
             await assert_has(target, table, [rows[0], (3, None, "new")])
 
     asyncio.run(play())
     stored = http(url, "GET", f"/{name}/_source/1").json() if kind == "search" else redis("HGETALL", f"{name}:1")
     assert stored["note"] == "own"
+
+
+@pytest.mark.parametrize(("kind", "value_type"), [("redis", TEXT), ("redis", RowType("bytes")), ("cluster", TEXT)])
+def test_redis_changes_no_key_of_another_type_and_deletes_only_its_fields(kind, value_type, request):
+    """Bytes are written without a script."""
+    url, table = request.getfixturevalue(f"{kind}_url"), table_of(("id",), id=TEXT, value=value_type)
+    name = table.name.name
+
+    async def play(client):
+        async with opened(url) as target:
+            client.set(f"{name}:counter", 7)
+            client.rpush(f"{name}:queue", "job")
+            assert await target.inspect(table.name) is None
+            await target.create(table, "first")
+            await apply(target, table, [("a", None)])
+            client.hset(f"{name}:a", "note", "own")
+            rejections = await apply(target, table, [("counter", None), ("b", None)], [("queue",), ("a",)])
+            assert [key for key, _ in rejections] == [("counter",)]
+            await assert_has(target, table, [("b", None)])
+            await target.rebuild(TableChange(table, replace(table, name=TableName("", f"{name}_new")), {}, (), (), (), {}), "renamed")
+
+    with Redis.from_url(url.partition("?")[0], decode_responses=True) as client:
+        asyncio.run(play(client))
+        assert sorted(client.keys(f"{name}:*")) == [f"{name}:a", f"{name}:counter", f"{name}:queue"]
+        assert (client.hgetall(f"{name}:a"), client.get(f"{name}:counter")) == ({"note": "own"}, "7")
+
+
+def test_search_keeps_a_field_that_is_added_between_its_read_and_its_write(search_url, monkeypatch):
+    table, notes = table_of(("id",), id=INT, value=TEXT), ["own"]
+
+    async def play():
+        async with opened(search_url) as target:
+            await target.create(table, "first")
+            await apply(target, table, [(1, "old")])
+            send = target._send
+
+            async def send_after_update(copy, lines):
+                if notes:
+                    http(search_url, "POST", f"/{table.name}/_update/1", json={"doc": {"note": notes.pop()}})
+                return await send(copy, lines)
+
+            monkeypatch.setattr(target, "_send", send_after_update)
+            assert not await apply(target, table, [(1, "new")])
+
+    asyncio.run(play())
+    assert http(search_url, "GET", f"/{table.name}/_source/1").json() == {"id": 1, "value": "new", "note": "own"}
+
+
+def test_search_requests_the_vectors_that_elasticsearch_omits_by_default():
+    table = table_of(("id",), id=INT, embedding=RowType("list", item=INT))
+
+    def answer(asked):
+        source = {"id": 1} | ({"embedding": [7]} if "_source_exclude_vectors=false" in asked.path else {})
+        hits = [] if "/_search/scroll" in asked.path else [{"_id": "1", "found": True, "_source": source}]
+        page = {"timed_out": False, "_shards": {"successful": 1, "total": 1}, "_scroll_id": "s", "hits": {"hits": hits}}
+        return Answer(200, page | {"docs": hits})
+
+    async def play(url):
+        async with opened(url) as target:
+            await assert_has(target, table, [(1, [7])])
+
+    with ScriptedServer(answer) as server:
+        asyncio.run(play(server.url.replace("http", "elasticsearch")))
+
+
+def test_iceberg_migration_does_not_drop_a_column_of_the_tables_owner(iceberg_url):
+    first = table_of(("id",), id=INT)
+    added = Column("n", INT)
+    change = TableChange(first, replace(first, columns=(*first.columns, added)), {}, (), [added], (), {})
+
+    async def play():
+        async with opened(iceberg_url) as target:
+            await target.create(first, "first")
+            with (await target._call(target._load, first.name)).update_schema() as update:
+                update.add_column("note", StringType())
+            with pytest.raises(CannotAlter):
+                await target.alter(change, "migrated")
+            assert (await target.rebuild_loss(change)).added_columns == ["note"]
+
+    asyncio.run(play())
 
 
 def test_a_replaced_task_neither_commits_nor_overwrites(url):
@@ -448,8 +527,10 @@ def test_search_target_skips_no_change_while_its_alias_has_two_indexes(search_ur
 def test_redis_has_readable_hashes_and_keeps_other_sinks_out_of_their_prefix(redis_url):
     table = table_of(("region", "id"), **ORDERS)
     with Redis.from_url(redis_url, decode_responses=True) as client:
-        client.mset({f"{table.name}:eu:1": "text", f"{table.name}:".encode() + b"\xff": "text"})
+        stray = f"{table.name}:".encode() + b"\xff"
+        client.hset(stray, "id", "own")
         assert asyncio.run(take_over_with_orders(redis_url, table)) == StoredCopy(None, has_rows=True)
+        assert client.delete(stray) == 1
         assert {key: client.hgetall(key) for key in client.keys(f"{table.name}:*")} == {
             f"{table.name}:eu:1": {"region": "eu", "id": "1", "total": "19.99", "paid": "2026-03-01T00:00:00.123456Z"},
             f"{table.name}:eu:2": {"region": "eu", "id": "2", "total": "5.00", "tags": '["a"]'},

@@ -13,7 +13,7 @@ from typing import Final
 
 import msgspec
 
-from odradek.changes.copy_status import CopyStatus, JobKind, JobState, JobStatus, TableComparison
+from odradek.changes.copy_status import UNREADABLE_TARGET, CopyStatus, JobKind, JobState, JobStatus, TableComparison
 from odradek.cli.common.confirmation import confirm
 from odradek.cli.connect.client import ConnectClient, add_worker_arguments, running_trace
 from odradek.cli.output.report import Report, add_output_argument, listing
@@ -62,13 +62,37 @@ def repair(client: ConnectClient, connector: str, options: argparse.Namespace) -
         report = _report(_run(client, connector, JobKind.VERIFY, options.tables), options.output, "compared")
         report.notes.append("a repair would fix these differences; nothing was changed")
         return report
-    confirm(options, f"overwrite the different rows in the target of {connector}, and delete the extra ones?")
+    confirm(options, _preview_repair(client, connector, options.tables))
     tables = _run(client, connector, JobKind.REPAIR, options.tables)
     report = _report(tables, options.output, "repaired")
     report.done_count = sum(not table.problem for table in tables)
     fixed_count = sum(_difference_count(table) for table in tables if not table.problem)
-    report.notes.append(f"repaired {fixed_count:,} row{'s' * (fixed_count != 1)}")
+    report.notes.append(f"repaired {_rows(fixed_count)}")
     return report
+
+
+def _preview_repair(client: ConnectClient, connector: str, names: Sequence[str]) -> str:
+    """Print the rows that a repair would delete, and return the question for the user."""
+    job = _run_job(client, connector, JobKind.VERIFY, names)
+    if job.problem == UNREADABLE_TARGET:
+        return f"send a truncate and all rows to the target of {connector}?"
+    tables = _tables_of(job, connector)
+    for table in tables:
+        if table.extra:
+            keys = [text.removeprefix("extra ") for text in table.keys if text.startswith("extra ")]
+            lines = [
+                f"{table.relation}: the repair deletes {_rows(table.extra)}; another program may have written {table.foreign:,}",
+                *keys,
+            ]
+            if len(keys) < table.extra:
+                lines.append(f"and {table.extra - len(keys):,} more")
+            print("note: " + "\n  ".join(lines), file=sys.stderr)
+    written_count = sum(table.missing + table.different for table in tables)
+    return f"write {_rows(written_count)} to the target of {connector}, and delete {_rows(sum(table.extra for table in tables))}?"
+
+
+def _rows(count: int) -> str:
+    return f"{count:,} row{'s' * (count != 1)}"
 
 
 def _difference_count(table: TableComparison) -> int:
@@ -99,9 +123,13 @@ def _report(tables: Sequence[TableComparison], output: str, participle: str) -> 
 
 
 def _run(client: ConnectClient, connector: str, kind: JobKind, tables: Sequence[str]) -> Sequence[TableComparison]:
+    return _tables_of(_run_job(client, connector, kind, tables), connector)
+
+
+def _run_job(client: ConnectClient, connector: str, kind: JobKind, tables: Sequence[str]) -> JobStatus:
     job_id = client.ask("POST", "connectors", connector, "copy", kind.value, body={"tables": list(tables)})["id"]
     try:
-        job = _await_end(client, connector, job_id)
+        return _await_end(client, connector, job_id)
     except KeyboardInterrupt:
         with suppress(CommandFailed):
             latest = _status(client, connector).job
@@ -109,8 +137,11 @@ def _run(client: ConnectClient, connector: str, kind: JobKind, tables: Sequence[
                 client.ask("POST", "connectors", connector, "copy", "cancel")
                 print("note: the job was cancelled, and the sink continues", file=sys.stderr)
         raise
+
+
+def _tables_of(job: JobStatus, connector: str) -> Sequence[TableComparison]:
     if job.state != JobState.DONE:
-        noun = "comparison" if kind is JobKind.VERIFY else "repair"
+        noun = "comparison" if job.kind == JobKind.VERIFY else "repair"
         raise CommandFailed(f"the {noun} has ended in the state {job.state}", why=job.problem or None)
     if not job.tables:
         raise CommandFailed(f"{connector} copies no table whose topic you may see", help_line="odradek sql -e 'SHOW SINKS EXTENDED'")

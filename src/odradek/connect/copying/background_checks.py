@@ -70,6 +70,16 @@ def whole_interval_s(duration_s: float, *, finds_rows: bool) -> float:
     return min(max(duration_s / _TIME_RATIO, minimum_s), _WHOLE_INTERVAL_S_MAX)
 
 
+def _foreign_rows_problem(count: int) -> str:
+    if not count:
+        return ""
+    rows = "1 extra row" if count == 1 else f"{count:,} extra rows"
+    return (
+        f"the target has {rows} that the topic has not deleted. Another program may have written such a row, so the sink keeps it. "
+        "`odradek sink repair` lists the extra rows, and deletes them if you confirm"
+    )
+
+
 @final
 class BackgroundChecks:
     """Its coroutines need all writes to be at the end of a source transaction. They raise what those of `Session` raise."""
@@ -97,6 +107,9 @@ class BackgroundChecks:
 
     def problem(self, name: str) -> str:
         check = self._stored(name)
+        return ". ".join(filter(None, (self._finding(check), _foreign_rows_problem(check.foreign_count))))
+
+    def _finding(self, check: StoredCheck) -> str:
         if check.obstacle or not check.difference:
             return check.obstacle
         if self._entries.repairs and not check.has_survived_repair:
@@ -302,7 +315,7 @@ class BackgroundChecks:
     async def on_job_end(self, job: Job, duration_s: float | None = None) -> None:
         """Every comparison and repair counts as a whole check of its tables."""
         now_s, is_repair = time.monotonic(), job.status.kind == JobKind.REPAIR
-        for name, count in job.remaining.items():
+        for name, (count, foreign_count) in job.remaining.items():
             check, times = self._stored(name), self._times(name)
             if job.status.id:
                 times.requested_s = now_s
@@ -319,6 +332,7 @@ class BackgroundChecks:
                 column_problem=check.column_problem,
                 difference=f"{rows} in the target{cause}" if count else "",
                 has_survived_repair=bool(count) and is_repair,
+                foreign_count=foreign_count,
                 is_due=bool(count) and self._entries.repairs and not is_repair,
             )
             await self._store(name, result)

@@ -1,7 +1,7 @@
 """Compares the rows of one copy with those of its topic, in a temporary file. Every call blocks.
 
 Add the target's rows first, and then the topic's records in order. A key with a record from the start of the comparison on is *changed*.
-The sink writes it anyway, so it is neither reported nor repaired.
+The sink writes it anyway, so it is neither reported nor repaired. An extra row is *foreign* unless the topic has deleted its key.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import sqlite3
 from collections.abc import Callable, Iterable, Sequence
 from decimal import Decimal
 from hashlib import blake2b
-from typing import Any, Final, final
+from typing import Any, Final, NamedTuple, final
 
 from odradek.changes.copy_status import TableComparison
 from odradek.changes.row_text import decode_json, encode_json, json_conversion
@@ -27,18 +27,32 @@ _TABLES: Final = """
     CREATE TABLE stored (key BLOB PRIMARY KEY, digest BLOB, change BLOB) WITHOUT ROWID;
     CREATE TABLE expected (key BLOB PRIMARY KEY, digest BLOB, change BLOB);
     CREATE TABLE changed (key BLOB PRIMARY KEY) WITHOUT ROWID;
+    CREATE TABLE known (key BLOB PRIMARY KEY) WITHOUT ROWID;
     CREATE TABLE differences (kind TEXT, key BLOB, change BLOB)"""
 # Only a row that differs is kept.
 _EXPECT: Final = "REPLACE INTO expected SELECT ?1, ?2, CASE WHEN ?2 IS NOT (SELECT digest FROM stored WHERE key = ?1) THEN ?3 END"
 # Extra rows come first, because one can have a unique value that another row needs. A repair can keep many such files open.
 _FIND_DIFFERENCES: Final = """
+    INSERT INTO differences SELECT 'foreign', key, change FROM stored
+        WHERE key NOT IN (SELECT key FROM expected) AND key NOT IN changed AND key NOT IN known;
+    INSERT INTO known SELECT key FROM expected WHERE digest IS NULL AND key NOT IN known;
     DELETE FROM expected WHERE digest IS NULL OR key IN changed;
-    INSERT INTO differences SELECT 'extra', key, change FROM stored WHERE key NOT IN (SELECT key FROM expected) AND key NOT IN changed;
+    INSERT INTO differences SELECT 'extra', key, change FROM known JOIN stored USING (key)
+        WHERE key NOT IN (SELECT key FROM expected) AND key NOT IN changed;
     INSERT INTO differences SELECT CASE WHEN stored.key IS NULL THEN 'missing' ELSE 'different' END, key, expected.change
         FROM expected LEFT JOIN stored USING (key) WHERE expected.digest IS NOT stored.digest;
     PRAGMA cache_size = -128; PRAGMA shrink_memory"""
+_FOREIGN: Final = "foreign"
+_EXTRA_KINDS: Final = ("extra", _FOREIGN)
 # The digest of a row that cannot be decoded or stored. It equals no other.
 _UNWRITABLE: Final = b""
+
+
+class Unexplained(NamedTuple):
+    """The numbers of differing rows that an automatic repair would fix, and of those that it would leave."""
+
+    own: int = 0
+    foreign: int = 0
 
 
 def canonical(value: Any) -> Any:
@@ -133,6 +147,10 @@ class Comparison:
         entries += [(self._id(change[1]), _UNWRITABLE, pickle.dumps(change)) for change in failed]
         self._database.executemany(_EXPECT, entries)
 
+    def add_known(self, keys: Iterable[Key]) -> None:
+        """The keys of records that `add_expected` cannot get, such as those of a former topic. Their rows are not foreign."""
+        self._database.executemany("INSERT OR IGNORE INTO known VALUES (?)", [(self._id(key),) for key in keys])
+
     def _row_digest(self, row: Row) -> bytes:
         try:
             return _digest(self._expected_form(row))
@@ -150,18 +168,24 @@ class Comparison:
         counts = dict(database.execute("SELECT kind, count(*) FROM differences GROUP BY kind"))
         first = database.execute("SELECT kind, change FROM differences ORDER BY rowid LIMIT ?", (SHOWN_KEYS_MAX,)).fetchall()
         ((rows, changed),) = database.execute("SELECT (SELECT count(*) FROM expected), (SELECT count(*) FROM changed)")
-        keys = tuple(f"{kind} {self._shown(pickle.loads(change)[1]):.{_KEY_CHARACTERS_MAX}}" for kind, change in first)
+        shown = [("extra" if kind == _FOREIGN else kind, self._shown(pickle.loads(change)[1])) for kind, change in first]
+        keys = tuple(f"{kind} {key:.{_KEY_CHARACTERS_MAX}}" for kind, key in shown)
+        foreign = counts.get(_FOREIGN, 0)
+        extra = counts.get("extra", 0) + foreign
         return TableComparison(
-            relation, topic, rows, counts.get("missing", 0), counts.get("extra", 0), counts.get("different", 0), changed, keys
+            relation, topic, rows, counts.get("missing", 0), extra, counts.get("different", 0), changed, keys, foreign=foreign
         )
 
-    def count_unexplained(self, is_withheld: Callable[[Change], bool]) -> int:
+    def count_unexplained(self, is_withheld: Callable[[Change], bool]) -> Unexplained:
         """After `find_differences`. It omits the rows that the sink could not write, and reports already."""
-        count = 0
+        own_count = foreign_count = 0
         for kind, pickled in self._database.execute("SELECT kind, change FROM differences"):
             change = pickle.loads(pickled)
-            count += (kind == "extra" or change[2] is not None) and not is_withheld(change)
-        return count
+            if kind == _FOREIGN:
+                foreign_count += not is_withheld(change)
+            else:
+                own_count += (kind == "extra" or change[2] is not None) and not is_withheld(change)
+        return Unexplained(own_count, foreign_count)
 
     def reflects(self, changes: Iterable[Change], rows: Iterable[tuple[Key, Any]]) -> bool:
         """Whether the target's rows for the keys of a few changes show those changes. It needs no other call."""
@@ -176,7 +200,7 @@ class Comparison:
             # Another writer's key need not have the columns' types.
             return json.dumps(":".join(map(str, key)))
 
-    def take_fixes(self, count: int) -> list[Change] | None:
+    def take_fixes(self, count: int, *, deletes_foreign: bool) -> list[Change] | None:
         """The next writes that make the copy equal, apart from those whose keys have changed since. None after the last."""
         query = "SELECT kind, change, key IN changed FROM differences WHERE rowid > ? ORDER BY rowid LIMIT ?"
         page = self._database.execute(query, (self._taken, count)).fetchall()
@@ -184,5 +208,6 @@ class Comparison:
             return None
         self._taken += len(page)
         changes = [(kind, pickle.loads(change)) for kind, change, has_changed in page if not has_changed]
+        changes = [(kind, change) for kind, change in changes if deletes_foreign or kind != _FOREIGN]
         # A row whose record cannot be decoded stays as it is.
-        return [change for kind, change in changes if kind == "extra" or change[2] is not None]
+        return [change for kind, change in changes if kind in _EXTRA_KINDS or change[2] is not None]

@@ -11,20 +11,23 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, final
 
+from msgspec.structs import replace
+
 from odradek.base.backoff import Backoff
 from odradek.base.errors import OdradekError
 from odradek.base.identifiers import TopicPartition
 from odradek.changes.database_identity import may_be_same_database
-from odradek.changes.rows import TableName
+from odradek.changes.rows import TableChange, TableName
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.runtime.loop_time import monotonic_ms
+from odradek.connect.copying.foreign_rows import DestructiveRebuild, check_rebuild
 from odradek.connect.copying.links import links_of
 from odradek.connect.copying.recent_rows import RecentRows
 from odradek.connect.copying.relations import OwnedCopy, Readiness, Relation
-from odradek.connect.copying.shapes import plan_migration
+from odradek.connect.copying.shapes import Shape, plan_migration
 from odradek.connect.copying.state import CopyState, parse_state
-from odradek.connect.copying.stored_entries import StoredEntries
+from odradek.connect.copying.stored_entries import StoredCheck, StoredEntries
 from odradek.connect.copying.table_copy import TableCopy
 from odradek.connect.copying.table_events import missing_values
 from odradek.connect.copying.withheld import WithheldKeys
@@ -39,7 +42,7 @@ TAKE_OVER_REMEDY: Final = "Choose another name, drop it, or create the sink with
 _SUPERSEDED_REMEDY: Final = "Stop this cluster's Connect workers. If that cluster is lost, drop the copy, and the sink writes it again"
 _REPLACED_REMEDY: Final = (
     "If it was restored from a dump, repeat the sink's statement as CREATE OR REPLACE SINK with TAKE_OVER = TRUE, "
-    "which replaces its rows. Otherwise rename or drop it in the target"
+    "which writes its rows again. Otherwise rename or drop it in the target"
 )
 BLOCKED_RETRY_MS: Final = Backoff(1_000, 30_000)
 # In a sink with more copies, the most recently written one gets an extra inspection after this many others.
@@ -136,9 +139,20 @@ class Copies:
                 # It can have gained a foreign key since its last inspection. The first retry finds out.
                 self._memory.links.pop(relation, None)
             delay_ms = BLOCKED_RETRY_MS.after(0 if previous is None else previous.delay_ms)
-            self._memory.blocks[relation] = Block(str(error), monotonic_ms() + delay_ms, delay_ms)
+            wait_ms = max(delay_ms, error.retry_delay_ms) if isinstance(error, DestructiveRebuild) else delay_ms
+            self._memory.blocks[relation] = Block(str(error), monotonic_ms() + wait_ms, delay_ms)
             if not isinstance(error, _Conflict):
                 raise NewSession from error
+
+    async def record_repair(self, relation: str, reason: str) -> None:
+        """Every automatic repair has to be logged and counted here."""
+        log.warning("a sink repairs its copy automatically", extra={"sink": self._settings.id, "relation": relation, "reason": reason})
+        await self._entries.count_repair(relation)
+
+    async def record_foreign_rows(self, relation: str, count: int) -> None:
+        """Call it before a repair that has kept them ends, so that the copy never appears to be equal."""
+        check = self._entries.checks.get(relation) or StoredCheck()
+        await self._entries.store_check(relation, replace(check, foreign_count=count))
 
     def update(self, relations: Mapping[str, Relation]) -> None:
         for name, copy in list(self.by_relation.items()):
@@ -211,9 +225,13 @@ class Copies:
             self._memory.check_times.pop(relation.name, None)
             await self._entries.store_check(relation.name, None)
             await self._target.create(table, state.text)
+            if relation.name in self._entries.owned:
+                await self.record_repair(relation.name, "the copy was dropped")
         # Two sinks must not keep taking a table from each other.
         elif self._settings.takes_over and (stored.state is None or relation.name not in self._entries.owned):
             state.needs_repair = stored.has_rows
+            # The user has agreed to lose the rows that the table had then, and not those that a later dump brings back.
+            state.is_taking_over = stored.has_rows and relation.name not in self._entries.owned
             await self._target.take_over(table, state.text)
             copy.is_linked = stored.is_linked
         elif stored.state is not None and relation.name in self._entries.owned:
@@ -247,7 +265,7 @@ class Copies:
             if not self._target.is_readable:
                 copy.replay()
         if state.has_rows and not stored.has_rows:
-            log.warning("a sink's table was emptied; copying it again", extra={"relation": relation.name})
+            await self.record_repair(relation.name, "the copy was emptied")
             state.has_rows = state.is_live = False
             copy.replay()
         return copy
@@ -294,8 +312,7 @@ class Copies:
         if copy.migrated_to is None or state.topic != relation.topic:
             await self.check_log(copy)
         migration = plan_migration(state.shape, relation.shape, missing_values(relation.shape))
-        change = migration.change
-        copy.migrated_to = relation.shape
+        change = migration.change._replace(former_fields=state.former_fields)
         is_altered = change.old != change.new or bool(change.renamed or change.added)
         if migration.has_new_keys:
             state.needs_repair = True
@@ -303,26 +320,42 @@ class Copies:
         needs_replay = migration.has_new_keys or migration.needs_replay or state.has_key_spellings
         if needs_replay or (change.defaults and not self._target.fills_added_columns):
             copy.replay()
+        former_shape = state.shape
         if (state.shape, state.relation) != (migration.shape, relation.name):
             state.shape, state.relation, copy.is_dirty = migration.shape, relation.name, True
             copy.generation += 1
             copy.recent_rows.clear()
         copy.recent_rows.use_table(copy.table)
-        needs_rebuild = migration.needs_rebuild or (state.needs_repair and not self._target.is_readable)
+        is_resent = state.needs_repair and not self._target.is_readable
+        if is_resent and not (is_altered or copy.is_resend_requested):
+            await self.record_repair(relation.name, "the receiver may have missed a delete")
+        needs_rebuild = migration.needs_rebuild or is_resent
         if is_altered and not needs_rebuild:
             try:
                 await self._target.alter(change, copy.state_text())
             except CannotAlter:
                 needs_rebuild = True
         if needs_rebuild:
-            state.needs_repair, state.has_rows = self._target.is_readable, False
-            copy.replay()
-            await self._target.rebuild(change, copy.state_text())
-            stored = await self._target.inspect(copy.table.name) if self._target.is_readable else None
-            state.needs_repair = stored is not None and stored.has_rows
-            copy.is_emptied = not self._target.is_readable
+            await self._rebuild(copy, former_shape, change)
+        if state.view_key != relation.view_key:
+            state.view_key, copy.is_dirty = relation.view_key, True
+        copy.migrated_to = relation.shape
         if not copy.positions:
             await self._skip_deleted_records(copy)
+
+    async def _rebuild(self, copy: TableCopy, former_shape: Shape, change: TableChange) -> None:
+        state, target = copy.state, self._target
+        if target.is_readable:
+            await check_rebuild(copy, former_shape, change, target, self._topics)
+        former_fields = {*state.former_fields, *target.field_names(change.old)} - set(target.field_names(change.new))
+        state.former_fields = tuple(sorted(former_fields))
+        state.needs_repair, state.has_rows = target.is_readable, False
+        copy.replay()
+        await target.rebuild(change, copy.state_text())
+        stored = await target.inspect(copy.table.name) if target.is_readable else None
+        if stored is None or not stored.has_rows:
+            copy.on_repaired(has_foreign_rows=False)
+        copy.is_emptied, copy.is_resend_requested = not target.is_readable, False
 
     async def inspect_next(self, *, checks_log: bool = True) -> TableCopy | None:
         """Check and return the next copy. One that has changed in the target is opened again."""

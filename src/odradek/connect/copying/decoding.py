@@ -66,6 +66,14 @@ class Decoder(ABC):
     def _keys(self, records: Sequence[ConsumerRecord]) -> Sequence[Key]:
         """Raises UnfitRecord and SerdeError."""
 
+    def _keys_in_any_schema(self, records: Sequence[ConsumerRecord]) -> Sequence[Key]:
+        return self._keys(records)
+
+    def keys_in_any_schema(self, records: Sequence[ConsumerRecord]) -> list[Key]:
+        """The keys that fit the table's key columns, including those from before the key schema has changed."""
+        keys = _each_or_error(self._keys_in_any_schema, [record for record in records if record.key is not None])
+        return [key for key in keys if not isinstance(key, Exception)]
+
     def decode(self, records: Sequence[ConsumerRecord]) -> Decoded:
         # A record without a key is no row. A source deletes each key after a TRUNCATE.
         latest: dict[Any, ConsumerRecord] = {record.key: record for record in records if record.key is not None}

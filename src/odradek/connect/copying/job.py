@@ -2,6 +2,7 @@
 
 For each table, it notes the copy's offsets, reads the target, and then reads the topic to its end. The task is the only writer, so a
 key without a record after those offsets must have been the same in both. A repair that has found differences compares those tables again.
+An automatic repair leaves foreign rows, unless it completes a takeover.
 """
 
 from __future__ import annotations
@@ -15,10 +16,11 @@ from typing import Final, TypeVar, final
 from msgspec.structs import replace
 
 from odradek.base.identifiers import TopicPartition
-from odradek.changes.copy_status import JobKind, JobState, JobStatus, TableComparison
+from odradek.changes.copy_status import UNREADABLE_TARGET, JobKind, JobState, JobStatus, TableComparison
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
-from odradek.connect.copying.comparison import Comparison
+from odradek.connect.copying.comparison import Comparison, Unexplained
 from odradek.connect.copying.copies import Copies, SinkMemory
+from odradek.connect.copying.foreign_rows import keys_of_topics
 from odradek.connect.copying.links import waiting_for
 from odradek.connect.copying.reading import BATCH_RECORDS
 from odradek.connect.copying.relations import Readiness, Relations
@@ -56,7 +58,8 @@ class _TableJob:
         self.comparison = Comparison(copy.table, target.stored_form(copy.table))
         self.result = TableComparison(copy.relation.name, copy.relation.topic)
         self.failures = WithheldKeys()
-        self.unexplained_count = 0
+        self.unexplained = Unexplained()
+        self.has_fixes = False
         self.started_s = time.monotonic()
         self._topics, self._generation = topics, copy.generation
         self._starts = {partition: copy.offset(partition) for partition in topics.partitions(copy.relation.topic)}
@@ -97,6 +100,11 @@ class _TableJob:
             self.comparison.add_changed(decoded)
         else:
             self.comparison.add_expected(decoded if self._spellings is None else self._spellings.resolve(decoded))
+            if len(decoded.changes) < len(records):
+                # After a change of the key schema, the deletes of the former keys are no changes.
+                changed_keys = {record_key for record_key, _, _ in decoded.changes}
+                others = [record for record in records if record.key not in changed_keys]
+                self.comparison.add_known(self.copy.decoder.keys_in_any_schema(others))
         return len(records)
 
     async def catch_up(self) -> None:
@@ -120,8 +128,9 @@ class Job:
         self._memory, self._check_cancelled = memory, check_cancelled
         self._results: dict[str, TableComparison] = {}
         self._sent_again: set[str] = set()
+        self._written: set[str] = set()
         # By relation, the rows that differed at its last comparison, apart from the withheld ones.
-        self.remaining: dict[str, int] = {}
+        self.remaining: dict[str, Unexplained] = {}
         # By relation, when that comparison has started, on the monotonic clock.
         self.started_s: dict[str, float] = {}
         # While a repair reads back what it has written, the results of its first pass.
@@ -152,7 +161,7 @@ class Job:
         names = list(dict.fromkeys(wanted)) or present
         unknown = [name for name in names if name not in self._relations.by_name]
         if unknown or (self.status.kind == JobKind.VERIFY and not self._target.is_readable):
-            problem = "the target cannot be read, so it cannot be compared"
+            problem = UNREADABLE_TARGET
             if unknown:
                 problem = f"the sink does not copy {unknown[0]:.200}, or has several such tables. DESCRIBE SINK lists them as SCHEMA.TABLE"
             self.status = replace(self.status, state=JobState.FAILED, activity="", problem=problem)
@@ -177,9 +186,13 @@ class Job:
     def _writes(self) -> bool:
         return self.status.kind == JobKind.REPAIR and not self._repaired
 
+    @property
+    def _is_automatic(self) -> bool:
+        return not self.status.id
+
     def _start_reading_back(self) -> list[str]:
         """Return the tables that a repair has written. A target can accept a row and store another value."""
-        written = [name for name, result in self._results.items() if result.missing or result.extra or result.different]
+        written = [name for name in self._results if name in self._written and name in self.remaining]
         if not self._writes:
             return []
         for name in written:
@@ -192,7 +205,7 @@ class Job:
         if name not in self._repaired:
             return result
         problem = result.problem
-        if count := self.remaining.get(name):
+        if count := sum(self.remaining.get(name, ())):
             rows = "1 row still differs" if count == 1 else f"{count:,} rows still differ"
             problem = f"{rows} after the repair. Check the types of the target's columns, its triggers and its other writers"
         return replace(self._repaired[name], problem=problem)
@@ -204,6 +217,7 @@ class Job:
                 problem, relation = await self._obstacle(name), self._relations.by_name.get(name)
                 if problem == "" and name not in self._sent_again:
                     self._copies.by_relation[name].state.needs_repair = True
+                    self._copies.by_relation[name].is_resend_requested = True
                     self._sent_again.add(name)
                 elif problem is not None:
                     problem = problem or self._copies.by_relation[name].problem
@@ -304,6 +318,12 @@ class Job:
             async for count in fetches:
                 self._report(f"reading the topic of {name}", count)
                 yield
+        state = table.copy.state
+        async with aclosing(keys_of_topics(table.copy, state.shape, state.former_topics, self._topics)) as lists:
+            async for keys in lists:
+                table.comparison.add_known(keys)
+                self._report(f"reading a former topic of {name}", len(keys))
+                yield
         self._report(f"comparing {name}")
         finding = asyncio.ensure_future(asyncio.to_thread(table.comparison.find_differences, name, table.result.topic))
         try:
@@ -316,7 +336,13 @@ class Job:
         if not self._writes:
             # A retry can have written a withheld row after the scan has passed it.
             retried_count = max(withheld_count - table.copy.withheld.count, 0)
-            table.unexplained_count = max(table.comparison.count_unexplained(table.copy.withholds) - retried_count, 0)
+            own_count, foreign_count = table.comparison.count_unexplained(table.copy.withholds)
+            table.unexplained = Unexplained(max(own_count - retried_count, 0), foreign_count)
+        elif not self._deletes_foreign_rows(table):
+            table.unexplained = Unexplained(foreign=table.result.foreign)
+
+    def _deletes_foreign_rows(self, table: _TableJob) -> bool:
+        return not self._is_automatic or table.copy.state.is_taking_over
 
     async def _next_rows(self, name: str, batches: AsyncGenerator[Rows]) -> Rows | None:
         """A repair would otherwise fail the whole sink again in every session. A comparison must not block a table."""
@@ -325,24 +351,38 @@ class Job:
 
     async def _fix_some(self, table: _TableJob) -> bool:
         await table.catch_up()
-        fixes = table.comparison.take_fixes(BATCH_RECORDS)
+        fixes = table.comparison.take_fixes(BATCH_RECORDS, deletes_foreign=self._deletes_foreign_rows(table))
         if fixes is None:
             return False
+        if fixes and not table.has_fixes:
+            table.has_fixes = True
+            await self._on_first_fix(table)
         with self._copies.blaming(table.result.relation):
-            rejected = await table.copy.write(fixes, is_repair=True)
+            # Only a batch of extra rows removes their leftover fields.
+            rejected = await table.copy.write([change for change in fixes if change[2] is None])
+            rejected += await table.copy.write([change for change in fixes if change[2] is not None])
         table.copy.withheld.update([record_key for record_key, _, _ in fixes], rejected)
         self._report(f"repairing {table.result.relation}", len(fixes))
         return True
+
+    async def _on_first_fix(self, table: _TableJob) -> None:
+        """An automatic repair is recorded before it writes, so that a crash cannot hide it."""
+        result, kept_count = table.result, table.unexplained.foreign
+        self._written.add(result.relation)
+        if self._is_automatic:
+            reason = f"{result.missing:,} missing, {result.different:,} different and {result.extra - kept_count:,} extra rows"
+            await self._copies.record_repair(result.relation, reason)
 
     async def _finish(self, tables: Sequence[_TableJob]) -> None:
         for table in tables if self._writes else ():
             for page in table.failures.pages(BATCH_RECORDS):
                 table.copy.withheld.update((), page)
-            table.copy.state.needs_repair = False
-            table.copy.is_dirty = True
+            if table.unexplained.foreign:
+                await self._copies.record_foreign_rows(table.result.relation, table.unexplained.foreign)
+            table.copy.on_repaired(has_foreign_rows=bool(table.unexplained.foreign))
         await self._copies.commit()
         for table in tables:
-            self.remaining[table.result.relation] = table.unexplained_count
+            self.remaining[table.result.relation] = table.unexplained
             self.started_s[table.result.relation] = table.started_s
             problem = table.copy.problem or table.failures.problem or table.copy.relation.problem
             self._results[table.result.relation] = replace(table.result, problem=problem[:_PROBLEM_CHARACTERS_MAX])

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from odradek.base.clock_steps import CLOCK_STEPS
-from odradek.base.prometheus import Family, Metric, Value, escaped
+from odradek.base.prometheus import COUNTER, Family, Metric, Value, escaped
 from odradek.changes.copy_config import COPY_ID
 from odradek.changes.copy_status import CopyPhase
 from odradek.connect.copying.stored_entries import StoredEntries
@@ -19,7 +19,10 @@ STALENESS: Final = Metric(
 )
 BLOCKED: Final = Metric("odradek_connect_sink_blocked", ("connector",), "1 if a sink has failed or cannot copy a table, otherwise 0.")
 DIFFERING: Final = Metric(
-    "odradek_connect_sink_differing_tables", ("connector",), "The number of a sink's tables that lack rows or have outdated ones."
+    "odradek_connect_sink_differing_tables", ("connector",), "The number of a sink's tables with missing, outdated or extra rows."
+)
+REPAIRS: Final = Metric(
+    "odradek_connect_sink_repairs_total", ("connector",), "The number of times that a sink has repaired a copy automatically.", COUNTER
 )
 
 
@@ -28,6 +31,7 @@ def copy_families(worker: str, state: State) -> Iterator[Family]:
     staleness: list[Value] = []
     blocked: list[Value] = []
     differing: list[Value] = []
+    repairs: list[Value] = []
     for name, config in state.configs.connectors.items():
         status = state.statuses.by_task.get(TaskId(name, CONNECTOR))
         if COPY_ID not in config or status is None or status.worker != worker:
@@ -35,6 +39,7 @@ def copy_families(worker: str, state: State) -> Iterator[Family]:
         entries = StoredEntries(config[COPY_ID].strip(), state.offsets.of(name))
         summary = entries.summary
         differing.append(([escaped(name)], sum(table.phase == CopyPhase.DIFFERS for table in entries.tables.values())))
+        repairs.append(([escaped(name)], sum(entries.repair_counts.values())))
         has_failed = any(part.state is RunState.FAILED for part in (status, *state.statuses.tasks_of(name).values()))
         is_blocked = summary is not None and summary.phase == CopyPhase.BLOCKED
         blocked.append(([escaped(name)], int(has_failed or is_blocked)))
@@ -43,3 +48,4 @@ def copy_families(worker: str, state: State) -> Iterator[Family]:
     yield STALENESS, staleness
     yield BLOCKED, blocked
     yield DIFFERING, differing
+    yield REPAIRS, repairs

@@ -63,6 +63,9 @@ class Relation(NamedTuple):
     ready_offsets: tuple[int, ...] = ()
     # Set for a view whose topic may still lack most of its rows.
     is_backfilling: bool = False
+    # For a view, the description of its key columns, and the decoder for any such description.
+    view_key: ViewDescription | None = None
+    view_decoder_for: Callable[[ViewDescription, Shape], Decoder] | None = None
 
 
 class OwnedCopy(msgspec.Struct, frozen=True):
@@ -298,7 +301,10 @@ class ViewRelations(Relations):
             shape = view_shape(description, TableName(settings.schema, settings.name or settings.view))
         except ValueError as error:
             return Relation(settings.view, description.topic, Readiness.BLOCKED, f"{error}. Cast the column in the view")
-        return Relation(settings.view, description.topic, Readiness.READY, "", shape, partial(ViewDecoder, self._registry, description))
+        decoder_for = partial(ViewDecoder, self._registry)
+        view_key = msgspec.structs.replace(description, columns=tuple(column for column in description.columns if column.is_key))
+        relation = Relation(settings.view, description.topic, Readiness.READY, "", shape, partial(decoder_for, description))
+        return relation._replace(view_key=view_key, view_decoder_for=decoder_for)
 
     def _with_heartbeat(self, relation: Relation) -> Relation:
         if relation.readiness is not Readiness.READY:

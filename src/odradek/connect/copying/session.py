@@ -446,7 +446,8 @@ class Session:
             if phase is CopyPhase.STREAMING:
                 problem = ". ".join(filter(None, (problem, self._checks.delay_warning(copy))))
         lag = copy.lag if copy and phase is CopyPhase.COPYING else 0
-        return TableCopyStatus(name, relation.topic, location, phase, problem, lag, self._checks.checked_ms(name))
+        repairs = self._entries.repair_counts.get(name, 0)
+        return TableCopyStatus(name, relation.topic, location, phase, problem, lag, self._checks.checked_ms(name), repairs)
 
     def complete_ms(self) -> int | None:
         """None unless every copy has reached a commit in this session."""

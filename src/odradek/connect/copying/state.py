@@ -8,11 +8,19 @@ from typing import Final
 
 import msgspec
 
+from odradek.changes.view_description import ViewDescription
 from odradek.client.history.core.position import LogPosition
 from odradek.connect.copying.shapes import Shape
 
 _FORMAT: Final = "odradek1."
 _DECODED_BYTES_MAX: Final = 16 << 20
+
+
+class KeyedTopic(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A topic from which a copy has got rows. A view's records need its `view_key` to be decoded."""
+
+    name: str
+    view_key: ViewDescription | None = None
 
 
 class CopyState(msgspec.Struct, omit_defaults=True):
@@ -38,6 +46,15 @@ class CopyState(msgspec.Struct, omit_defaults=True):
     has_lost_records: bool = False
     # Whether two record keys in different partitions may be one key of the target. See `spellings`.
     has_key_spellings: bool = False
+    # Whether its next repair completes a takeover, which deletes foreign rows too.
+    is_taking_over: bool = False
+    # For a view, the description of the key columns in `topic`.
+    view_key: ViewDescription | None = None
+    # The topics that it has left, and the fields of the columns that it has lost, until a repair has removed what remains of them.
+    former_topics: tuple[KeyedTopic, ...] = ()
+    former_fields: tuple[str, ...] = ()
+    # The former fields that only its foreign rows may still have. They are removed together with such a row.
+    leftover_fields: tuple[str, ...] = ()
 
     @property
     def log_positions(self) -> dict[int, LogPosition]:

@@ -28,6 +28,7 @@ _OWNED: Final = "copy-owned"
 _STATE: Final = "copy-state"
 _CHECK: Final = "copy-check"
 _REPAIRS: Final = "copy-repairs"
+_REPAIR_COUNT: Final = "copy-repair-count"
 
 
 class StoredCheck(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -39,6 +40,8 @@ class StoredCheck(msgspec.Struct, frozen=True, omit_defaults=True):
     read_problem: str = ""
     difference: str = ""
     has_survived_repair: bool = False
+    # The rows that only a user's repair deletes. They are not part of `difference`.
+    foreign_count: int = 0
     # Whether the next whole check or repair must not wait for its interval.
     is_due: bool = False
 
@@ -67,7 +70,8 @@ class StoredEntries:
         self._summaries = _decoded(own, _SUMMARY, CopyStatus)
         self._jobs = _decoded(own, _JOB, JobStatus)
         self._repairs = _decoded(own, _REPAIRS, bool)
-        # These three are by relation.
+        # These four are by relation.
+        self.repair_counts = _decoded(own, _REPAIR_COUNT, int)
         self.checks = _decoded(own, _CHECK, StoredCheck)
         self.tables = _decoded(own, _TABLE, TableCopyStatus)
         self.owned = _decoded(own, _OWNED, OwnedCopy)
@@ -95,6 +99,9 @@ class StoredEntries:
 
     async def store_check(self, relation: str, check: StoredCheck | None) -> None:
         await self._change(_CHECK, self.checks, {relation: check})
+
+    async def count_repair(self, relation: str) -> None:
+        await self._change(_REPAIR_COUNT, self.repair_counts, {relation: self.repair_counts.get(relation, 0) + 1})
 
     async def store_status(self, summary: CopyStatus, tables: Mapping[str, TableCopyStatus] | None) -> None:
         if tables is not None:

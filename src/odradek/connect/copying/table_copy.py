@@ -21,7 +21,7 @@ from odradek.connect.copying.recent_rows import RecentRows
 from odradek.connect.copying.relations import Readiness, Relation
 from odradek.connect.copying.shapes import Shape
 from odradek.connect.copying.spellings import Spellings, can_have_spellings, has_padded_key
-from odradek.connect.copying.state import CopyState
+from odradek.connect.copying.state import CopyState, KeyedTopic
 from odradek.connect.copying.uncommitted import UncommittedChanges
 from odradek.connect.copying.withheld import EXTRA_ROW_PREFIX, Withheld, WithheldKeys
 from odradek.connect.plugin.row_target import LateRejection, RowTarget
@@ -46,6 +46,8 @@ class TableCopy:
         self.is_dirty = False
         # Whether this session has emptied a copy that cannot be read, and has written nothing since.
         self.is_emptied = False
+        # Whether a user's repair has requested that such a copy is sent again.
+        self.is_resend_requested = False
         self.generation = 0
         self.stored_text = ""
         # The relation's shape at the last migration, which is the first thing that a session does before it writes to a copy.
@@ -79,6 +81,13 @@ class TableCopy:
             self._decoder, self._decoder_for = decoder_for(self.state.shape), (decoder_for, self.generation)
         return self._decoder
 
+    def key_decoder(self, topic: KeyedTopic, shape: Shape) -> Decoder:
+        relation = self.relation
+        assert relation.decoder_for is not None, "only a relation with a shape is read"
+        if topic.view_key is None or relation.view_decoder_for is None:
+            return relation.decoder_for(shape)
+        return relation.view_decoder_for(topic.view_key, shape)
+
     @property
     def phase(self) -> CopyPhase:
         if not self.state.is_complete:
@@ -110,6 +119,9 @@ class TableCopy:
     def replay(self) -> None:
         """Read the topic again from its start."""
         self.positions, self._goal, self._reached_ms = {}, None, None
+        if self.state.topic != self.relation.topic:
+            self.state.former_topics += (KeyedTopic(self.state.topic, self.state.view_key),)
+            self.state.view_key = self.relation.view_key
         self.state.topic, self.state.is_complete, self.state.has_lost_records = self.relation.topic, False, False
         self.withheld.clear()
         self.recent_rows.clear()
@@ -117,6 +129,15 @@ class TableCopy:
         self._close_spellings()
         self._spellings = Spellings() if self.state.has_key_spellings else None
         self.generation += 1
+        self.is_dirty = True
+
+    def on_repaired(self, *, has_foreign_rows: bool) -> None:
+        """The copy has no remains of its earlier topics, columns or owner, apart from foreign and withheld rows."""
+        self.state.needs_repair = self.state.is_taking_over = False
+        self.state.former_topics = ()
+        self.state.leftover_fields = tuple(sorted({*self.state.leftover_fields, *self.state.former_fields})) if has_foreign_rows else ()
+        if not self.withheld.count:
+            self.state.former_fields = ()
         self.is_dirty = True
 
     def close(self) -> None:
@@ -149,7 +170,7 @@ class TableCopy:
         self.is_dirty = True
         return count
 
-    async def write(self, changes: Sequence[Change], *, is_repair: bool = False) -> list[Withheld]:
+    async def write(self, changes: Sequence[Change]) -> list[Withheld]:
         """Return the record keys that the target has rejected, with the problem and the change."""
         if not changes:
             return []
@@ -161,7 +182,10 @@ class TableCopy:
         changes = [change if change[0] else (self._extra_row_key(change[1]), change[1], change[2]) for change in changes]
         if self._target.is_transactional:
             self._uncommitted.add(changes)
-        rejections = await (self._target.repair(batch) if is_repair else self._target.write(batch))
+        former_fields = self.state.former_fields
+        if self.state.leftover_fields and all(record_key.startswith(EXTRA_ROW_PREFIX) for record_key, _, _ in changes):
+            former_fields += self.state.leftover_fields
+        rejections = await self._target.write(batch._replace(former_fields=former_fields))
         self.recent_rows.add(changes)
         self.is_written, self.recent_rows.written_ms = True, wall_clock_ms()
         self.state.has_rows = len(batch.upserts) > len(rejections) or (self.state.has_rows and not batch.deletes)

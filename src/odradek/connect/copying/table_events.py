@@ -108,10 +108,15 @@ class EventDecoder(Decoder):
         self._topic, self._shape = topic, shape
         self._missing_values = missing_values(shape)
         self._record_keys = RecordReader(registry, self._key_decoder, is_key=True, only=SchemaType.AVRO)
+        self._any_record_keys = RecordReader(registry, self._any_key_decoder, is_key=True, only=SchemaType.AVRO)
         self._events = RecordReader(registry, self._event_decoder, is_key=False, only=SchemaType.AVRO)
 
     def _keys(self, records: Sequence[ConsumerRecord]) -> Sequence[Key]:
         read, topic = self._record_keys.read, self._topic
+        return read_by_schema([read(topic, record.key or b"", ()) for record in records])
+
+    def _keys_in_any_schema(self, records: Sequence[ConsumerRecord]) -> Sequence[Key]:
+        read, topic = self._any_record_keys.read, self._topic
         return read_by_schema([read(topic, record.key or b"", ()) for record in records])
 
     def _rows(self, records: Sequence[ConsumerRecord]) -> Sequence[Row | None]:
@@ -130,6 +135,9 @@ class EventDecoder(Decoder):
     def _key_decoder(self, codec: Decoding) -> Callable[[bytes], tuple[RowsReader, Any]]:
         if _signature(codec.type) != self._shape.key_signature:
             return _reject_key
+        return self._any_key_decoder(codec)
+
+    def _any_key_decoder(self, codec: Decoding) -> Callable[[bytes], tuple[RowsReader, Any]]:
         read, decode = rows_reader(self._readers(codec.type, self.table.key_positions)), codec.decoder()
         return lambda payload: (read, decode(payload))
 

@@ -3,6 +3,8 @@
 A sink has one task, which never calls two methods concurrently. After any exception other than `CannotAlter`, it closes the target, and
 later opens a new one and continues from the stored states. So every method must be safe to repeat after a crash at any point.
 
+Other programs can write the same target. A write changes only the columns or fields of its table, in the rows with its keys.
+
 Every outside call needs a deadline. Raise `RetriableError` for an outage, and `ConnectError` with a remedy for anything else.
 """
 
@@ -10,6 +12,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+from contextlib import aclosing
 from typing import Any, ClassVar, NamedTuple
 
 from odradek.changes.rows import Key, Row, RowBatch, Table, TableChange, TableName
@@ -57,6 +60,13 @@ class LateRejection(NamedTuple):
     is_delete: bool
     position: int
     problem: str
+
+
+class RebuildLoss(NamedTuple):
+    """A rebuild would delete the rows of `table`, or clear values in all of them. It would lose the values of `added_columns` too."""
+
+    table: Table
+    added_columns: Sequence[str] = ()
 
 
 class RowTarget(ABC):
@@ -118,6 +128,14 @@ class RowTarget(ABC):
         """Rename the table, or add, drop, rename or widen columns, and store the state. The key has the same columns."""
         raise CannotAlter("the target cannot alter a table")
 
+    async def rebuild_loss(self, change: TableChange) -> RebuildLoss | None:
+        """None if `rebuild` keeps all rows. Otherwise the sink calls it only if the copy has no data of another program."""
+        return RebuildLoss(change.old, await self.other_columns(change.old))
+
+    def field_names(self, table: Table) -> list[str]:
+        """The names under which the target stores the columns."""
+        return [column.name for column in table.columns]
+
     @abstractmethod
     async def rebuild(self, change: TableChange, state: str) -> None:
         """Give the copy any other name, columns and key, and store the state. It may lose any rows, because the sink writes all again."""
@@ -125,10 +143,6 @@ class RowTarget(ABC):
     @abstractmethod
     async def write(self, batch: RowBatch) -> Sequence[Rejection]:
         """Apply or buffer the changes, after those of the earlier batches. The sink reports and retries a rejected row."""
-
-    async def repair(self, batch: RowBatch) -> Sequence[Rejection]:
-        """`write` for the rows that a comparison has found. It keeps the columns or fields that the target's owner has added."""
-        return await self.write(batch)
 
     async def flush(self) -> Mapping[TableName, Sequence[LateRejection]]:
         """Called before each `commit`. A transactional target can apply its buffered changes, and return those that do not fit."""
@@ -148,6 +162,12 @@ class RowTarget(ABC):
         """
         raise ConnectError("the target cannot be read")
         yield
+
+    async def scan_keys(self, table: Table) -> AsyncGenerator[Sequence[Key]]:
+        """The keys that `scan` yields."""
+        async with aclosing(self.scan(table)) as batches:
+            async for rows in batches:
+                yield [key for key, _ in rows]
 
     def can_find(self, table: Table) -> bool:
         """Whether `find` supports this table's key."""

@@ -192,7 +192,7 @@ class RedisHashes(Destination):
         self.binary_client = stack.enter_context(Redis.from_url(server.url))
 
     def rows(self, name):
-        rows = map(self._client.hgetall, self._client.keys(f"{name}:*"))
+        rows = map(self._client.hgetall, set(self._client.scan_iter(f"{name}:*", count=10_000, _type="hash")))
         return [{column: value for column, value in row.items() if column} for row in rows]
 
     def drop(self, name):

@@ -19,6 +19,9 @@ _TYPE_REMEDY = re.compile(r"its column (\w+) has the type .*?\. Change that to (
 _DEFINITION_REMEDY = re.compile(r"Alter it to (`\w+` .*?NULL)")
 _CONSTRAINT_REMEDY = re.compile(r'violates the constraint "(\w+_strict)"')
 _REPAIR_REMEDY = "`odradek sink repair` writes them again"
+# The sink cannot tell these rows and columns from those of another program.
+_UNKNOWN_ROWS = re.compile(r"extra rows? that the topic has not deleted")
+_UNKNOWN_COLUMNS = "columns that the sink has not written"
 
 
 class Owner:
@@ -36,6 +39,8 @@ class Owner:
         self._annotated = {}
         # By the id of a copy, the columns in its backup. If the source has lost one since, the sink cannot tell it from an added one.
         self._backed_up_columns = {}
+        # Whether the topics can lose tombstones before the sinks have read them.
+        self.has_expiring_tombstones = False
         self._damages, self._cleanups = [], ExitStack()
 
     def _note(self, copy, text):
@@ -126,6 +131,9 @@ class Owner:
 
     def follow_remedy(self, copy, problem):
         """Follow each remedy once. Return whether there was one."""
+        has_restored_columns = _UNKNOWN_COLUMNS in problem and "restore" in self.acts.get(copy.id, ())
+        if has_restored_columns or (self.has_expiring_tombstones and _UNKNOWN_ROWS.search(problem)):
+            self._followed.setdefault(copy.id, set())
         followed = self._followed.get(copy.id)
         if followed is None or problem in followed or (remedy := self._remedy(copy, problem)) is None:
             return False
@@ -145,7 +153,7 @@ class Owner:
             return "drop the constraint", partial(administrator.drop_constraint, copy.name, found[1])
         if _DROP_REMEDY.search(problem):
             return "drop the copy", partial(self.drop, copy)
-        if _REPAIR_REMEDY in problem:
+        if _REPAIR_REMEDY in problem or _UNKNOWN_ROWS.search(problem):
             return "repair", partial(self._repair, copy.sink)
         return None
 

@@ -248,7 +248,8 @@ class Round:
         self._create(", TAKE_OVER = TRUE")
 
     def _compaction(self):
-        """The sinks miss deletes whose tombstones are gone."""
+        """The sinks miss deletes whose tombstones are gone. They report those rows, and the owner repairs them."""
+        self.owner.has_expiring_tombstones = True
         topics = {table["topic"] for sink in self._sinks for table in self._status(sink).get("tables", ()) if table["phase"] != "dropped"}
         # A view that has missed a tombstone rightly fails until it is rebuilt, so its input keeps them.
         topics -= {f"{self._name}.public.{sink.history.table}" for sink in self._sinks if sink.relation == "view"}

@@ -349,10 +349,13 @@ def test_commands_compare_and_repair(shop, monkeypatch):
         different = command(f"{words} -o json")
         assert (different.code, json.loads(different.out)) == (1, {"table": "public.orders", "difference": "missing", "key": '{"id":7}'})
         assert f"odradek sink repair {words.split()[-1]}" in different.err
-    assert command("sink repair copy").code == 2
+    worker.job_tables[0] |= {"extra": 3, "foreign": 1, "keys": ['extra {"id":900}']}
+    unconfirmed = command("sink repair copy")
+    assert unconfirmed.code == 2
+    assert 'the repair deletes 3 rows; another program may have written 1\n  {"id":900}\n  and 2 more' in unconfirmed.err
     assert ("POST", "copy", "repair") not in worker.requests
     repaired = command("sink repair copy --yes")
-    assert (repaired.code, "repaired 2 rows" in repaired.err) == (0, True), repaired
+    assert (repaired.code, "repaired 5 rows" in repaired.err) == (0, True), repaired
 
     worker.job_tables[0] = {"relation": "public.orders", "topic": "t", "problem": "a webhook cannot be read"}
     unreadable = command("sink compare copy")

@@ -15,10 +15,22 @@ from odradek.connect.connectors.redis.commands import Command, hash_commands
 from odradek.connect.connectors.redis.server import RedisServerSettings, failure_of, redis_client
 from odradek.connect.plugin.errors import ConnectError
 
-_REPLACE_HASH: Final = "redis.call('UNLINK', KEYS[1]) return redis.call('HSET', KEYS[1], unpack(ARGV))"
-_REPLACE_HASHES: Final = """
-    redis.call('UNLINK', unpack(KEYS))
-    for i, fields in ipairs(cjson.decode(ARGV[1])) do redis.call('HSET', KEYS[i], unpack(fields)) end"""
+# It returns the keys that are not hashes. Its first argument is a JSON array of the fields to remove.
+_REPLACE: Final = """
+    local removed, others = cjson.decode(ARGV[1]), {}
+    local function replace(key, fields)
+        local reply = redis.pcall('HDEL', key, unpack(removed))
+        if type(reply) == 'table' then
+            if not string.find(reply.err, 'WRONGTYPE') then error(reply) end
+            table.insert(others, key)
+        elseif #fields > 0 then
+            redis.call('HSET', key, unpack(fields))
+        end
+    end
+    %s
+    return others"""
+_REPLACE_IN_HASH: Final = _REPLACE % "replace(KEYS[1], {unpack(ARGV, 2)})"
+_REPLACE_IN_HASHES: Final = _REPLACE % "for i, fields in ipairs(cjson.decode(ARGV[2])) do replace(KEYS[i], fields) end"
 
 
 @final
@@ -48,27 +60,25 @@ class RedisWriter:
         async with self.batch(is_atomic=False) as batch:
             return without_errors(await batch.send(commands))
 
-    async def replacements(self, keys: Sequence[bytes], hashes: Sequence[Sequence[str]], *, is_binary: bool) -> list[Command]:
-        """The commands of an atomic batch that replace whole hashes. Each alternates names and values, in the form that `raw` takes.
+    async def replacements(
+        self, keys: Sequence[bytes], hashes: Sequence[Sequence[str]], removed: Sequence[str], *, is_binary: bool
+    ) -> list[Command]:
+        """The commands of an atomic batch that remove these fields from each hash, and then set its new ones. Any other field stays.
 
+        Each of the `hashes` alternates names and values, in the form that `raw` takes, and can be empty. `other_types` reads the replies.
         The client spends more on a command than on a hash, so a single server gets all hashes as one JSON argument of a script. JSON has
-        no bytes, and a user may lack EVAL. Then each hash is a command.
+        no bytes, and a user may lack EVAL. Then each hash has separate commands.
         """
-        if not keys:
-            return []
+        removed_json = encode_json(removed)
         if self._is_cluster:
-            return [("EVAL", _REPLACE_HASH, 1, key, *map(raw, fields)) for key, fields in zip(keys, hashes, strict=True)]
+            return [("EVAL", _REPLACE_IN_HASH, 1, key, removed_json, *map(raw, fields)) for key, fields in zip(keys, hashes, strict=True)]
         if not is_binary and await self._can_run_scripts():
-            return [("EVAL", _REPLACE_HASHES, len(keys), *keys, encode_json(hashes))]
-        commands = self.deletions(keys)
+            return [("EVAL", _REPLACE_IN_HASHES, len(keys), *keys, removed_json, encode_json(hashes))]
+        commands: list[Command] = []
         for key, fields in zip(keys, hashes, strict=True):
-            commands += hash_commands(key, list(map(raw, fields)), ())
+            absent = set(removed).difference(fields[::2])
+            commands += hash_commands(key, list(map(raw, fields)), list(map(raw, absent)))
         return commands
-
-    def deletions(self, keys: Sequence[bytes]) -> list[Command]:
-        if self._is_cluster or not keys:
-            return [("UNLINK", key) for key in keys]
-        return [("UNLINK", *keys)]
 
     async def _can_run_scripts(self) -> bool:
         if self._has_scripts is None:
@@ -99,6 +109,19 @@ class Batch:
             self._pipeline.execute_command(*command)
         replies: list[Any] = await answered(self._pipeline.execute(raise_on_error=False))
         return replies
+
+
+def other_types(commands: Sequence[Command], replies: Sequence[Any]) -> set[Any]:
+    """The keys that `replacements` has left unchanged, because they are not hashes. Raises any other error."""
+    keys: set[Any] = set()
+    for command, reply in zip(commands, replies, strict=True):
+        if isinstance(reply, Exception):
+            if "WRONGTYPE" not in str(reply):
+                raise failure_of(reply)
+            keys.add(command[1])
+        elif command[0] == "EVAL":
+            keys.update(reply)
+    return keys
 
 
 def without_errors(replies: list[Any]) -> list[Any]:

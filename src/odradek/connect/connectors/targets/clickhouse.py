@@ -17,6 +17,8 @@ from functools import partial
 from typing import Any, Final, final
 from uuid import uuid4
 
+from msgspec.structs import replace
+
 from odradek.base.errors import ProtocolViolation
 from odradek.changes.row_text import decode_json
 from odradek.changes.rows import Column, Key, Row, RowBatch, RowType, Table, TableChange, TableName
@@ -24,11 +26,11 @@ from odradek.connect.connectors.clickhouse import ClickHouseSettings
 from odradek.connect.connectors.clickhouse_state import literal
 from odradek.connect.connectors.clickhouse_writer import SYNCHRONOUS, ClickHouseWriter, quoted
 from odradek.connect.connectors.targets import clickhouse_layout as layouts
-from odradek.connect.connectors.targets.clickhouse_layout import DELETED, VERSION, Layout
+from odradek.connect.connectors.targets.clickhouse_layout import VERSION, Layout
 from odradek.connect.connectors.targets.fitting import encode_storable
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.prerequisites import Obstacle, UnmetPrerequisite
-from odradek.connect.plugin.row_target import CannotAlter, Rejection, RowTarget, StoredCopy
+from odradek.connect.plugin.row_target import CannotAlter, RebuildLoss, Rejection, RowTarget, StoredCopy
 
 log = logging.getLogger("odradek.connect")
 
@@ -175,16 +177,31 @@ class ClickHouseTarget(RowTarget):
                 raise CannotAlter("ClickHouse cannot convert a column to its new type") from error
             raise
 
+    async def rebuild_loss(self, change: TableChange) -> RebuildLoss | None:
+        """Every rebuild replaces the storage. An ALIAS column has no values."""
+        _, copy = await self._migrating(change)
+        stored = await self._storage_columns(copy.layout, "default_kind != 'ALIAS'")
+        added = [name for name in stored if not layouts.is_sinks_field(name)]
+        return RebuildLoss(replace(change.old, name=await self._present_name(change)), added)
+
+    async def _storage_columns(self, layout: Layout, condition: str = "1") -> list[str]:
+        where = f"database = {literal(self._database)} AND table = {literal(layout.storage)} AND {condition}"
+        return sorted(name for (name,) in await self._select(f"SELECT name FROM system.columns WHERE {where}"))
+
     async def rebuild(self, change: TableChange, state: str) -> None:
         former, copy = await self._migrating(change)
         await self._rename(former, self.location(change.new.name))
         await self._create(change.new, state, replaces=True, retired=copy.layout.storage)
 
     async def _migrating(self, change: TableChange) -> tuple[str, _Copy]:
-        """The copy and its location. After a crash, it can have its new name and its old state."""
+        """The copy and its location."""
         await self._flush()
-        name = change.new.name if await self._comment(self.location(change.old.name)) is None else change.old.name
+        name = await self._present_name(change)
         return self.location(name), await self._copy(name)
+
+    async def _present_name(self, change: TableChange) -> TableName:
+        """After a crash, a copy can have its new name and its old state."""
+        return change.new.name if await self._comment(self.location(change.old.name)) is None else change.old.name
 
     async def write(self, batch: RowBatch) -> Sequence[Rejection]:
         copy = await self._copy(batch.table.name)
@@ -287,9 +304,8 @@ class ClickHouseTarget(RowTarget):
 
     async def _drop_remains(self, layout: Layout) -> None:
         """Drop the storage and the columns that the view no longer uses. A crash can leave them, so the first write repeats this."""
-        where = f"database = {literal(self._database)} AND table = {literal(layout.storage)}"
-        names = {name for (name,) in await self._select(f"SELECT name FROM system.columns WHERE {where}")}
-        if drops := [f"DROP COLUMN IF EXISTS {quoted(name)}" for name in sorted(names - {*layout.field_names, VERSION, DELETED})]:
+        unused = [name for name in await self._storage_columns(layout) if name not in layout.field_names]
+        if drops := [f"DROP COLUMN IF EXISTS {quoted(name)}" for name in unused if layouts.is_sinks_field(name)]:
             await self._run(f"ALTER TABLE {quoted(self._database, layout.storage)} {', '.join(drops)}")
         if layout.retired:
             try:

@@ -7,6 +7,7 @@ The storage's columns keep their names, so a rename changes only the view, also 
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, NamedTuple, final
 
@@ -26,6 +27,7 @@ _FREE_SCALE: Final = 38
 _LITERAL_DIGITS_MAX: Final = 38
 # Tables and columns are files, whose names have at most 255 bytes.
 _NAME_PREFIX_MAX: Final = 60
+_FIELD: Final = re.compile(r".*_[0-9a-f]{6}\d+(_is_null)?")
 
 
 class StoredColumn(msgspec.Struct, frozen=True, array_like=True):
@@ -96,6 +98,11 @@ def _stored(column: Column, suffix: str) -> StoredColumn:
     """The suffix keeps a field apart from the names in the view, which ClickHouse would prefer."""
     field = f"{plain_name(column.name)[:_NAME_PREFIX_MAX]}_{suffix}"
     return StoredColumn(column.name, field, with_fixed_decimals(column.type, _DIGITS_MAX, _FREE_SCALE), column.is_nullable)
+
+
+def is_sinks_field(name: str) -> bool:
+    """Whether a column of a storage has a name that a sink gives. The target's owner has added any other."""
+    return name in (VERSION, DELETED) or _FIELD.fullmatch(name) is not None
 
 
 def altered_layout(layout: Layout, change: TableChange, token: str) -> tuple[Layout, list[str]]:

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any, Final, TypeVar, final
 from uuid import uuid4
 
+from msgspec.structs import replace
 from pyiceberg import exceptions
 from pyiceberg.catalog import Catalog
 from pyiceberg.table import Table as IcebergTable
@@ -29,7 +30,7 @@ from odradek.connect.connectors.targets.iceberg_columns import ArrowRows, altere
 from odradek.connect.connectors.targets.iceberg_copy import STATE_PROPERTY, IcebergCopy
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.prerequisites import Obstacle
-from odradek.connect.plugin.row_target import Rejection, RowTarget, StoredCopy
+from odradek.connect.plugin.row_target import CannotAlter, RebuildLoss, Rejection, RowTarget, StoredCopy
 from odradek.tables.catalog import CATALOG_FILE, LOCAL_SCHEME, catalog_properties
 from odradek.tables.catalog_timeouts import set_catalog_timeouts
 from odradek.tables.iceberg_table import (
@@ -115,6 +116,9 @@ class IcebergTarget(RowTarget):
 
     async def alter(self, change: TableChange, state: str) -> None:
         await self._call(self._alter, change, state)
+
+    async def rebuild_loss(self, change: TableChange) -> RebuildLoss | None:
+        return await self._call(self._rebuild_loss, change)
 
     async def rebuild(self, change: TableChange, state: str) -> None:
         await self._call(lambda: self._replace(self._present_name(change), change.new, state))
@@ -207,10 +211,18 @@ class IcebergTarget(RowTarget):
         _require_distinct_columns(change.new)
         former = self._present_name(change)
         copy = self._copy(former)
+        if self._rebuild_loss(change).added_columns:
+            raise CannotAlter("the new schema would lack the columns that the table's owner has added")
         schema = altered_schema(copy.table.schema(), change, copy.table.metadata.last_column_id)
         copy.commit()
         self._rename(former, change.new.name)
         self._copy(change.new.name).update(state, schema)
+
+    def _rebuild_loss(self, change: TableChange) -> RebuildLoss:
+        name = self._present_name(change)
+        table = self._copy(name).table.refresh()
+        own_names = self.field_names(change.old)
+        return RebuildLoss(replace(change.old, name=name), [field.name for field in table.schema().fields if field.name not in own_names])
 
     def _present_name(self, change: TableChange) -> TableName:
         """After a crash, a table can have its new name and its old state."""

@@ -14,7 +14,7 @@ from decimal import Decimal
 from typing import Any, Final, TypeAlias, final
 
 from odradek.changes import row_text
-from odradek.changes.rows import Key, RowType, Table
+from odradek.changes.rows import Key, RowType, Table, TableChange
 from odradek.values.conversion import nullable
 
 _Conversions: TypeAlias = tuple[Callable[[Any], str], Callable[[str], Any]]
@@ -86,9 +86,10 @@ class KeyText:
         return (StrayKey(text),)
 
 
-def has_same_keys(old: Table, new: Table) -> bool:
+def has_same_keys(change: TableChange) -> bool:
     """Whether each row keeps its text."""
-    return [column.type.kind for column in old.key_columns] == [column.type.kind for column in new.key_columns]
+    kept = [(change.renamed.get(column.name, column.name), column.type.kind) for column in change.old.key_columns]
+    return kept == [(column.name, column.type.kind) for column in change.new.key_columns]
 
 
 def _conversions(row_type: RowType) -> _Conversions:

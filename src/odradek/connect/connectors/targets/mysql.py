@@ -23,6 +23,7 @@ from odradek.connect.connectors.targets.altered_columns import AlteredColumn, al
 from odradek.connect.connectors.targets.mysql_types import column_type, literal_format, output_parser, selected, stores_exactly
 from odradek.connect.connectors.targets.sql_target import (
     LOCK_TIMEOUT_S,
+    Rebuild,
     SqlTarget,
     has_nullable_key,
     kept_columns,
@@ -307,11 +308,14 @@ class MySqlTarget(SqlTarget):
             (old, new) for old, new in pairs if self._definition(old, change.old) != self._definition(new, change.new) or new in relaxed
         ]
 
+    def _plan_rebuild(self, change: TableChange) -> Rebuild:
+        return plan_rebuild(change, column_type)
+
     def _rebuild(self, change: TableChange, state: str) -> None:
         """It keeps the table's privileges, and accepts a change that the user has already made."""
         old, new = change.old, change.new
         existing, changed = set(self._existing_columns(old.name)), self._changed(change)
-        retyped, has_new_key = plan_rebuild(change, column_type)
+        retyped, has_new_key = self._plan_rebuild(change)
         parts = []
         if has_new_key:
             self._run(f"DELETE FROM {quoted(_table_name(old.name))}")

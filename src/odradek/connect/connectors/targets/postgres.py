@@ -25,6 +25,7 @@ from odradek.connect.connectors.targets.postgres_types import column_type, copy_
 from odradek.connect.connectors.targets.sql_target import (
     LOCK_TIMEOUT_S,
     RECREATE_REMEDY,
+    Rebuild,
     SqlTarget,
     has_nullable_key,
     key_condition,
@@ -304,11 +305,14 @@ class PostgresTarget(SqlTarget):
         for old, new in (*zip(renamed, interim, strict=True), *zip(interim, renamed.values(), strict=True)):
             self._alter_table(name, [f"RENAME {quoted(old)} TO {quoted(new)}"])
 
+    def _plan_rebuild(self, change: TableChange) -> Rebuild:
+        return plan_rebuild(change, column_type)
+
     def _rebuild(self, change: TableChange, state: str) -> None:
         """It keeps the table's privileges and indexes, and accepts a change that the user has already made."""
         old, new, name = change.old, change.new, change.new.name
         self._rename_table(change, state)
-        rebuild = plan_rebuild(change, column_type)
+        rebuild = self._plan_rebuild(change)
         retyped = {after.name for _, after in rebuild.retyped}
         if rebuild.has_new_key:
             self._run(f"TRUNCATE {self._quoted(name)}")

@@ -1,5 +1,8 @@
 """Keeps copies in Redis. Each row is a hash named PREFIX:KEY, which has a field for each column that is not NULL.
 
+An application can use the same prefix. The sink changes only its own fields, so it never deletes a key that has anything else.
+A key is not a row if it is not a hash, has none of those fields, or has a name that no row can have.
+
 A copy's state is in the hash `odradek:sink:PREFIX`, together with the last target that wrote the copy. Each batch is a transaction that
 watches this hash, so a replaced task writes nothing, and a flushed or rolled-back server is noticed. A cluster has no transactions over
 several keys: it is checked before each batch, and a script replaces each row.
@@ -15,13 +18,13 @@ from uuid import uuid4
 
 from odradek.changes.row_text import converted_columns, encode_json, json_conversion
 from odradek.changes.rows import Key, Row, RowBatch, RowType, Table, TableChange, TableName
-from odradek.connect.connectors.redis.commands import Command, hash_commands
+from odradek.connect.connectors.redis.commands import Command
 from odradek.connect.connectors.redis.server import RedisServerSettings, failure_of
-from odradek.connect.connectors.redis.writer import RedisWriter, answered, raw, without_errors
+from odradek.connect.connectors.redis.writer import RedisWriter, answered, other_types, raw, without_errors
 from odradek.connect.connectors.targets.key_text import KeyText, StrayKey, has_same_keys
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.prerequisites import Obstacle
-from odradek.connect.plugin.row_target import CannotAlter, Rejection, RowTarget, StoredCopy
+from odradek.connect.plugin.row_target import CannotAlter, RebuildLoss, Rejection, RowTarget, StoredCopy
 from odradek.values.conversion import Convert, nullable
 
 STATE_PREFIX: Final = "odradek:sink:"
@@ -31,6 +34,7 @@ _SCAN_COUNT: Final = 1_000
 _GLOB_CHARACTER: Final = re.compile(r"[\\*?\[\]]")
 # Redis has no empty hash, and no column has an empty name.
 _ALL_NULL: Final = ("", "")
+_OTHER_TYPE: Final = "its Redis key exists, and is not a hash. Rename or delete that key"
 _CROSS_SLOT: Final = re.compile(r"CROSSSLOT|same slot")
 _SHARDED_REMEDY: Final = (
     "For a Redis Cluster, or a managed database with the OSS cluster API, add ?cluster=true to the URL. Otherwise use a database without "
@@ -45,7 +49,7 @@ class _Copy:
 
     prefix: str
     stored: list[bytes | None]
-    # A key that existed, which spares `inspect` a scan of all keys. It is empty if there was none, and None if that is unknown.
+    # A hash that existed, which spares `inspect` a scan of all keys. It is empty if there was none, and None if that is unknown.
     witness: bytes | None = None
 
 
@@ -138,14 +142,22 @@ class RedisTarget(RowTarget):
             raise CannotAlter("the hashes have to be written again")
         await self.commit({change.new.name: state})
 
+    async def rebuild_loss(self, change: TableChange) -> RebuildLoss | None:
+        """The fields that an application has added stay under their former keys."""
+        return None if self._keeps_names(change) else RebuildLoss(change.old)
+
+    def _keeps_names(self, change: TableChange) -> bool:
+        return self.location(change.old.name) == self.location(change.new.name) and has_same_keys(change)
+
     async def rebuild(self, change: TableChange, state: str) -> None:
         """The hashes stay readable, unless their names change."""
         copy, prefix = await self._copy(change.old.name), self.location(change.new.name)
         if prefix != copy.prefix and await self.inspect(change.new.name) is not None:
             raise ConnectError(f"the Redis keys {copy.prefix}:* cannot become {prefix}:*, which exist. Delete those, or use another name")
-        if prefix != copy.prefix or not has_same_keys(change.old, change.new):
-            async for names in self._key_pages(f"{copy.prefix}:"):
-                await self._apply(copy, self._writer.deletions(names))
+        if not self._keeps_names(change):
+            async for keys in self.scan_keys(change.old):
+                await self.write(RowBatch(change.old, (), keys, change.former_fields))
+            copy.witness = None
         if prefix == copy.prefix:
             await self.commit({change.new.name: state})
         else:
@@ -155,34 +167,19 @@ class RedisTarget(RowTarget):
 
     async def write(self, batch: RowBatch) -> Sequence[Rejection]:
         copy = await self._copy(batch.table.name)
-        table, keys = batch.table, KeyText(batch.table)
-        prefix, is_binary = f"{copy.prefix}:", any(column.type.kind == "bytes" for column in table.columns)
-        names, deleted = ([raw(prefix + text) for text in keys.texts(part)] for part in (batch.upserted_keys, batch.deletes))
-        hashes = _hashes(table, batch.upserts)
-        for start in range(0, max(len(names), len(deleted)), TRANSACTION_ROWS_MAX):
-            part = slice(start, start + TRANSACTION_ROWS_MAX)
-            replacements = await self._writer.replacements(names[part], hashes[part], is_binary=is_binary)
-            await self._apply(copy, [*self._writer.deletions(deleted[part]), *replacements])
-        if names:
-            copy.witness = names[0]
-        return ()
-
-    async def repair(self, batch: RowBatch) -> Sequence[Rejection]:
-        """It sets and deletes only the copy's fields. A key that is not a hash is replaced."""
-        copy, table, own_fields = await self._copy(batch.table.name), batch.table, _own_fields(batch.table)
-        await self.write(RowBatch(table, (), batch.deletes))
-        names = [raw(f"{copy.prefix}:{text}") for text in KeyText(table).texts(batch.upserted_keys)]
-        hashes = _hashes(table, batch.upserts)
+        table, keys = batch.table, [*batch.upserted_keys, *batch.deletes]
+        is_binary = any(column.type.kind == "bytes" for column in table.columns)
+        names = [raw(f"{copy.prefix}:{text}") for text in KeyText(table).texts(keys)]
+        hashes = [*_hashes(table, batch.upserts), *[()] * len(batch.deletes)]
+        removed = [*_own_fields(table), *batch.former_fields]
+        skipped: set[bytes] = set()
         for start in range(0, len(names), TRANSACTION_ROWS_MAX):
             part = slice(start, start + TRANSACTION_ROWS_MAX)
-            types = await self._writer.send(("TYPE", name) for name in names[part])
-            commands = self._writer.deletions([name for name, kind in zip(names[part], types, strict=True) if kind != b"hash"])
-            for name, texts in zip(names[part], hashes[part], strict=True):
-                fields = list(map(raw, texts))
-                commands += hash_commands(name, fields, list(own_fields.difference(fields[::2])))
-            await self._apply(copy, commands)
-            copy.witness = names[0]
-        return ()
+            commands = await self._writer.replacements(names[part], hashes[part], removed, is_binary=is_binary)
+            skipped |= other_types(commands, await self._apply(copy, commands))
+        upserted = names[: len(batch.upserts)]
+        copy.witness = next((name for name in upserted if name not in skipped), copy.witness)
+        return [Rejection(key, _OTHER_TYPE) for key, name in zip(keys, upserted, strict=False) if name in skipped]
 
     async def commit(self, states: Mapping[TableName, str]) -> None:
         for name, state in states.items():
@@ -202,17 +199,15 @@ class RedisTarget(RowTarget):
         async with self._writer.batch(is_atomic=False) as reads:
             replies = await reads.send(("HGETALL", name) for name in names)
         found: list[tuple[Key, Any]] = []
-        own_fields = _own_fields(table)
+        own_fields = set(map(raw, _own_fields(table)))
         for name, reply in zip(names, replies, strict=True):
             if isinstance(reply, Exception) and "WRONGTYPE" not in str(reply):
                 raise failure_of(reply)
             key = keys.key(name.decode(errors="surrogateescape").removeprefix(prefix))
-            if not reply:
-                continue
             if isinstance(reply, Exception) or isinstance(key[0], StrayKey):
-                found.append((key, None))
-            else:
-                found.append((key, {field: value for field, value in reply.items() if field in own_fields}))
+                continue
+            if fields := {field: value for field, value in reply.items() if field in own_fields}:
+                found.append((key, fields))
         return found
 
     def stored_form(self, table: Table) -> Callable[[Row], Any]:
@@ -230,17 +225,20 @@ class RedisTarget(RowTarget):
             raise RetriableError(f"the Redis key {STATE_PREFIX}{prefix} was deleted")
         return self._copies[prefix]
 
-    async def _apply(self, copy: _Copy, commands: Sequence[Command] = (), state: bytes | None = None) -> None:
+    async def _apply(self, copy: _Copy, commands: Sequence[Command] = (), state: bytes | None = None) -> list[Any]:
+        """Return the replies to the commands, which can be errors."""
         state_key, stored = STATE_PREFIX + copy.prefix, [state or copy.stored[0], self._id]
         async with self._writer.batch(is_atomic=True) as batch:
             if await batch.read_watched([state_key], ("HMGET", state_key, "state", "writer")) != copy.stored:
                 raise RetriableError(f"another task has written the Redis keys {copy.prefix}:*, or the server has lost its latest writes")
-            without_errors(await batch.send([("HSET", state_key, "state", stored[0] or b"", "writer", self._id), *commands]))
+            replies = await batch.send([("HSET", state_key, "state", stored[0] or b"", "writer", self._id), *commands])
+        without_errors(replies[:1])
         copy.stored = stored
+        return replies[1:]
 
     async def _key_pages(self, prefix: str) -> AsyncGenerator[list[bytes]]:
-        """A key can occur twice."""
-        names = self._client.scan_iter(match=_GLOB_CHARACTER.sub(r"\\\g<0>", prefix) + "*", count=_SCAN_COUNT)
+        """Only hashes. A key can occur twice."""
+        names = self._client.scan_iter(match=_GLOB_CHARACTER.sub(r"\\\g<0>", prefix) + "*", count=_SCAN_COUNT, _type="hash")
         page = []
         while (name := await answered(anext(names, None))) is not None:
             page.append(name)
@@ -261,16 +259,16 @@ class RedisTarget(RowTarget):
 
 
 def _overlap(prefix: str, others: Sequence[str]) -> Obstacle | None:
-    """A repair deletes every unknown key with the copy's prefix."""
+    """One sink would take the rows of the other for its own."""
     for other in (*others, STATE_PREFIX + "PREFIX"):
         if other.startswith(f"{prefix}:") or prefix.startswith((f"{other}:", STATE_PREFIX)):
             return Obstacle(f"The Redis keys {prefix}:* overlap with {other}:*, which a sink uses", "Give the copy another name")
     return None
 
 
-def _own_fields(table: Table) -> set[bytes]:
+def _own_fields(table: Table) -> list[str]:
     """Any other field of a hash belongs to the target's owner."""
-    return {raw(_ALL_NULL[0]), *(raw(column.name) for column in table.columns)}
+    return [_ALL_NULL[0], *(column.name for column in table.columns)]
 
 
 def _hashes(table: Table, rows: Sequence[Row]) -> list[Sequence[str]]:

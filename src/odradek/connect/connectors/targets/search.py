@@ -3,16 +3,18 @@
 Each index has a *token* in its `_meta`. The token names the document with its state, and the alias through which it is written. A bulk
 request requires that alias, so it cannot recreate a deleted index with a guessed mapping.
 
-A document's version is an *epoch* and a counter. A target's first write stores the next epoch with the state, so a request that arrives
-late, after a timeout or from a replaced task, never overwrites a later one. Offsets play no part, because a topic can be recreated.
+A write reads its documents first, so that it keeps the fields of other programs. It replaces a document only if that is unchanged.
+A new document's version is an *epoch* and a counter, and a target's first write stores the next epoch with the state. So a request that
+arrives late, after a timeout or from a replaced task, never overwrites a later one. Offsets play no part, because a topic can be recreated.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from dataclasses import dataclass
+from http import HTTPStatus
 from typing import Any, Final, final
 from urllib.parse import quote
 from uuid import uuid4
@@ -37,7 +39,7 @@ from odradek.connect.connectors.targets.key_text import has_same_keys
 from odradek.connect.connectors.targets.search_index import IndexDocuments, field_mapping, field_names, fields_limit, index_name, properties
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.prerequisites import Obstacle
-from odradek.connect.plugin.row_target import CannotAlter, Rejection, RowTarget, StoredCopy
+from odradek.connect.plugin.row_target import CannotAlter, RebuildLoss, Rejection, RowTarget, StoredCopy
 
 STATE_INDEX: Final = "odradek-sinks"
 PAGE_DOCUMENTS: Final = 1_000
@@ -51,6 +53,10 @@ _JSON: Final = {"Content-Type": "application/json"}
 _SCROLL: Final = "10m"
 # The settings that an index keeps when it is recreated.
 _KEPT_SETTINGS: Final = ("analysis", "mapping", "max_result_window", "number_of_replicas", "number_of_shards", "refresh_interval")
+# Elasticsearch 9.2 omits vectors from `_source` by default. A cluster that rejects this parameter omits nothing.
+_WITH_VECTORS: Final = "_source_exclude_vectors=false"
+_WRITE_ATTEMPTS_MAX: Final = 10
+_CONTENDED: Final = "another program keeps changing its document"
 _FAILED_FIELD: Final = re.compile(r"failed to parse field \[(.*?)\] of type \[(\w+)\]")
 
 
@@ -83,6 +89,7 @@ class SearchTarget(RowTarget):
     def __init__(self, settings: ElasticsearchSettings) -> None:
         self._settings = settings
         self._copies: dict[str, _Copy] = {}
+        self._source_parameter: str | None = None
 
     async def open(self) -> None:
         self._server = server_of(self._settings, retries=1)
@@ -163,6 +170,19 @@ class SearchTarget(RowTarget):
             raise CannotAlter("the index has to be created again")
         await self._adapt(change.new, state, definition)
 
+    async def rebuild_loss(self, change: TableChange) -> RebuildLoss | None:
+        if self._keeps_index(change, await self._definition(self.location(change.old.name))):
+            return None
+        documents = IndexDocuments(change.old)
+        async with aclosing(self._pages(change.old)) as pages:
+            async for hits in pages:
+                if added := {name for hit in hits for name in documents.added_fields(hit, change.former_fields)}:
+                    return RebuildLoss(change.old, sorted(added))
+        return RebuildLoss(change.old)
+
+    def field_names(self, table: Table) -> list[str]:
+        return list(field_names(table).values())
+
     async def rebuild(self, change: TableChange, state: str) -> None:
         """The index stays searchable, unless its name, its IDs or a field's type changes."""
         old_index, index = self.location(change.old.name), self.location(change.new.name)
@@ -179,30 +199,34 @@ class SearchTarget(RowTarget):
     def _keeps_index(self, change: TableChange, definition: Mapping[str, Any]) -> bool:
         """A mapping keeps the fields of dropped columns too."""
         same_index = self.location(change.old.name) == self.location(change.new.name)
-        return same_index and has_same_keys(change.old, change.new) and not _retyped_fields(change.new, definition)
+        return same_index and has_same_keys(change) and not _retyped_fields(change.new, definition)
 
     async def write(self, batch: RowBatch) -> Sequence[Rejection]:
-        return await self._write(batch, ())
-
-    async def repair(self, batch: RowBatch) -> Sequence[Rejection]:
-        """A partial update cannot have an external version, so this reads the documents, and writes their added fields back."""
-        ids, stored = IndexDocuments(batch.table).ids(batch.upserted_keys), []
-        for start in range(0, len(ids), PAGE_DOCUMENTS):
-            stored += [result.get("_source", {}) for result in await self._get(batch.table, ids[start : start + PAGE_DOCUMENTS])]
-        return await self._write(batch, stored)
-
-    async def _write(self, batch: RowBatch, stored: Sequence[Mapping[str, Any]]) -> Sequence[Rejection]:
-        copy = await self._copy(batch.table.name)
-        if copy.documents is None or copy.documents.table is not batch.table:
-            copy.documents = IndexDocuments(batch.table)
+        copy, rejections = await self._copy(batch.table.name), []
         if not copy.version:
             await self._start_epoch(copy, copy.epoch + 1)
+        for _ in range(_WRITE_ATTEMPTS_MAX):
+            rejected, batch = await self._try_write(copy, batch)
+            rejections += rejected
+            if not (batch.upserts or batch.deletes):
+                break
+        return rejections + [Rejection(key, _CONTENDED) for key in (*batch.upserted_keys, *batch.deletes)]
+
+    async def _try_write(self, copy: _Copy, batch: RowBatch) -> tuple[list[Rejection], RowBatch]:
+        """Return the rejected changes, and those whose documents another writer has changed meanwhile."""
+        if copy.documents is None or copy.documents.table is not batch.table:
+            copy.documents = IndexDocuments(batch.table)
+        keys = [*batch.upserted_keys, *batch.deletes]
+        stored = await self._get(batch.table, copy.documents.ids(keys))
+        if any(result["found"] for result in stored):
+            # Otherwise a replaced task could have read the documents of its successor, and would overwrite them.
+            await self._check_state(copy)
         copy.version += 1
-        keys, lines = copy.documents.actions(batch, copy.version, stored)
-        rejections, newest = [], 0
-        for rejected in await self._send(copy, lines):
-            if rejected.stored_version is not None:
-                newest = max(newest, rejected.stored_version)
+        rejections, conflicts, newest = [], set(), 0
+        for rejected in await self._send(copy, copy.documents.actions(batch, copy.version, stored)):
+            if rejected.status == HTTPStatus.CONFLICT:
+                conflicts.add(rejected.position)
+                newest = max(newest, rejected.stored_version or 0)
             elif rejected.is_malformed or rejected.kind == TOO_LARGE:
                 rejections.append(Rejection(keys[rejected.position], _problem(rejected.kind, rejected.reason)))
             else:
@@ -210,8 +234,14 @@ class SearchTarget(RowTarget):
         if newest:
             # The index has versions from before the takeover. If they are those of a later task, the state has changed, and this raises.
             await self._start_epoch(copy, newest // _EPOCH_VERSIONS + 1)
-            return await self._write(batch, stored)
-        return rejections
+        upserts = [row for position, row in enumerate(batch.upserts) if position in conflicts]
+        deletes = [key for position, key in enumerate(batch.deletes, len(batch.upserts)) if position in conflicts]
+        return rejections, batch._replace(upserts=upserts, deletes=deletes)
+
+    async def _check_state(self, copy: _Copy) -> None:
+        stored = await self._request("GET", f"/{STATE_INDEX}/_doc{_path(copy.token)}?_source=false", absent=True)
+        if stored is None or _revision(stored) != copy.revision:
+            raise RetriableError("another task has written the sink's state in the search cluster")
 
     async def _send(self, copy: _Copy, lines: Sequence[bytes]) -> list[Rejected]:
         path = f"{_path(copy.alias)}{PATH}&require_alias=true&filter_path=errors,items.*.status,items.*.error"
@@ -235,12 +265,19 @@ class SearchTarget(RowTarget):
                 await self._store_state(copy, state)
 
     async def scan(self, table: Table) -> AsyncGenerator[Sequence[tuple[Key, Any]]]:
-        documents, path = IndexDocuments(table), _path(self.location(table.name))
+        documents = IndexDocuments(table)
+        async with aclosing(self._pages(table)) as pages:
+            async for hits in pages:
+                yield documents.found(hits)
+
+    async def _pages(self, table: Table) -> AsyncGenerator[Sequence[Mapping[str, Any]]]:
+        path = _path(self.location(table.name))
         await self._request("POST", f"{path}/_refresh")
-        page = await self._request("POST", f"{path}/_search?scroll={_SCROLL}", {"size": PAGE_DOCUMENTS, "sort": ["_doc"]})
+        parameters = "&".join(filter(None, (f"scroll={_SCROLL}", await self._whole_source(path))))
+        page = await self._request("POST", f"{path}/_search?{parameters}", {"size": PAGE_DOCUMENTS, "sort": ["_doc"]})
         try:
             while hits := _hits(page):
-                yield documents.found(hits)
+                yield hits
                 page = await self._request("POST", "/_search/scroll", {"scroll": _SCROLL, "scroll_id": page["_scroll_id"]})
         finally:
             with suppress(ConnectError, RetriableError):
@@ -253,10 +290,23 @@ class SearchTarget(RowTarget):
     async def _get(self, table: Table, ids: Sequence[str]) -> list[Mapping[str, Any]]:
         """One result for each id. A get by id needs no refresh."""
         index = self.location(table.name)
-        results: list[Mapping[str, Any]] = (await self._request("POST", f"{_path(index)}/_mget", {"ids": ids}))["docs"]
+        path = f"{_path(index)}/_mget?{await self._whole_source(_path(index))}".removesuffix("?")
+        results: list[Mapping[str, Any]] = []
+        for start in range(0, len(ids), PAGE_DOCUMENTS):
+            results += (await self._request("POST", path, {"ids": ids[start : start + PAGE_DOCUMENTS]}))["docs"]
         if any("error" in result for result in results):
             raise RetriableError(f"a shard of the index {index} cannot be read now")
         return results
+
+    async def _whole_source(self, index_path: str) -> str:
+        """The query parameter with which this cluster returns all fields of a document, if it needs one."""
+        if self._source_parameter is None:
+            try:
+                await self._request("POST", f"{index_path}/_mget?{_WITH_VECTORS}", {"ids": ["check"]})
+                self._source_parameter = _WITH_VECTORS
+            except InvalidRequest:
+                self._source_parameter = ""
+        return self._source_parameter
 
     def stored_form(self, table: Table) -> Callable[[Row], Any]:
         return IndexDocuments(table).stored_form

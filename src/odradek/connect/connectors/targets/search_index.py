@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from hashlib import sha256
+from itertools import zip_longest
 from typing import Any, Final, final
 
 from msgspec.structs import replace
@@ -20,7 +21,7 @@ from odradek.connect.connectors.targets.documents import documents_of
 from odradek.connect.connectors.targets.fitting import unused_name
 from odradek.connect.connectors.targets.key_text import KeyText, StrayKey
 
-_CHARACTER_BYTES_MAX: Final = 4
+_IF_UNCHANGED: Final = b',"if_seq_no":%d,"if_primary_term":%d}}\n'
 ID_BYTES_MAX: Final = 512
 # A longer key has its hash as the ID, and its text in this field.
 LONG_KEY_FIELD: Final = "_odradek_key"
@@ -90,23 +91,31 @@ class IndexDocuments:
         self._own_fields = {*fields.values(), LONG_KEY_FIELD}
         self._keys = KeyText(table)
 
-    def actions(self, batch: RowBatch, version: int, stored: Sequence[Mapping[str, Any]] = ()) -> tuple[list[Key], list[bytes]]:
-        """The key of each change, and its lines in a bulk request. `stored` has a document for each upsert, whose added fields are kept."""
+    def actions(self, batch: RowBatch, version: int, stored: Sequence[Mapping[str, Any]]) -> list[bytes]:
+        """The lines of each upsert and then of each delete in a bulk request. `stored` has the result of a get for each.
+
+        An existing document keeps its added fields, and is changed only if it is still the one that was read.
+        """
         versioned = b',"version":%d,"version_type":"external_gte"}}\n' % version
-        keys = [*batch.upserted_keys, *batch.deletes]
-        texts, documents = self._keys.texts(keys), documents_of(self._fields, batch.upserts)
-        for document, former in zip(documents, stored, strict=False):
-            document.update({name: value for name, value in former.items() if name not in self._own_fields})
-        ids = texts
-        if max(map(len, texts), default=0) * _CHARACTER_BYTES_MAX > ID_BYTES_MAX:
-            ids = list(map(_document_id, texts))
-            for document, document_id, text in zip(documents, ids, texts, strict=False):
-                if document_id is not text:
-                    document[LONG_KEY_FIELD] = text
-        quoted_ids = list(map(encode_json, ids))
-        index_action, delete_action = b'{"index":{"_id":%b' + versioned + b"%b\n", b'{"delete":{"_id":%b' + versioned
-        lines = [index_action % parts for parts in zip(quoted_ids, map(encode_json, documents), strict=False)]
-        return keys, lines + [delete_action % quoted_id for quoted_id in quoted_ids[len(documents) :]]
+        texts, documents = self._keys.texts([*batch.upserted_keys, *batch.deletes]), documents_of(self._fields, batch.upserts)
+        lines = []
+        for text, former, document in zip_longest(texts, stored, documents):
+            document_id = _document_id(text)
+            condition = _IF_UNCHANGED % (former["_seq_no"], former["_primary_term"]) if former["found"] else versioned
+            if document is None:
+                lines.append(b'{"delete":{"_id":%b%b' % (encode_json(document_id), condition))
+                continue
+            if former["found"]:
+                document |= self.added_fields(former, batch.former_fields)
+            if document_id is not text:
+                document[LONG_KEY_FIELD] = text
+            lines.append(b'{"index":{"_id":%b%b%b\n' % (encode_json(document_id), condition, encode_json(document)))
+        return lines
+
+    def added_fields(self, hit: Mapping[str, Any], former_fields: Sequence[str]) -> dict[str, Any]:
+        """Those that the index's owner has written."""
+        source = hit.get("_source", {})
+        return {name: source[name] for name in source if name not in self._own_fields and name not in former_fields}
 
     def ids(self, keys: Sequence[Key]) -> list[str]:
         return list(map(_document_id, self._keys.texts(keys)))

@@ -9,10 +9,12 @@ import asyncio
 import threading
 from abc import abstractmethod
 from collections.abc import AsyncGenerator, Callable, Generator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from decimal import Decimal
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
+
+from msgspec.structs import replace
 
 from odradek.changes.event_values import decode_float32
 from odradek.changes.row_text import parse_date, parse_interval, parse_time, parse_timestamp
@@ -25,7 +27,7 @@ from odradek.connect.databases.database import Database, is_passing, reason_of
 from odradek.connect.databases.library import sqlalchemy
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.prerequisites import Obstacle
-from odradek.connect.plugin.row_target import LateRejection, Rejection, RowTarget, StoredCopy
+from odradek.connect.plugin.row_target import LateRejection, RebuildLoss, Rejection, RowTarget, StoredCopy
 from odradek.values.conversion import Convert
 
 if TYPE_CHECKING:
@@ -142,6 +144,9 @@ class SqlTarget(RowTarget):
 
     @abstractmethod
     def _alter(self, change: TableChange, state: str) -> None: ...
+
+    @abstractmethod
+    def _plan_rebuild(self, change: TableChange) -> Rebuild: ...
 
     @abstractmethod
     def _rebuild(self, change: TableChange, state: str) -> None: ...
@@ -332,6 +337,14 @@ class SqlTarget(RowTarget):
     async def alter(self, change: TableChange, state: str) -> None:
         await self.call(partial(self._alter, change, state), f"{self.location(change.old.name)} cannot follow a migration")
 
+    async def rebuild_loss(self, change: TableChange) -> RebuildLoss | None:
+        plan = self._plan_rebuild(change)
+        if not plan.has_new_key:
+            return RebuildLoss(change.old) if plan.retyped else None
+        # The user can have made the migration already.
+        new_names = {column.name.lower() for column in change.new.columns}
+        return RebuildLoss(change.old, [name for name in await self.other_columns(change.old) if name.lower() not in new_names])
+
     async def rebuild(self, change: TableChange, state: str) -> None:
         await self.call(partial(self._rebuild, change, state), f"{self.location(change.old.name)} cannot follow a migration")
 
@@ -369,6 +382,12 @@ class SqlTarget(RowTarget):
 
     def _parsers(self, table: Table) -> list[tuple[int, Convert]]:
         return [(position, parse) for position, column in enumerate(table.columns) if (parse := self._parser(column.type))]
+
+    async def scan_keys(self, table: Table) -> AsyncGenerator[Sequence[Key]]:
+        """It needs only the key columns to exist."""
+        async with aclosing(super().scan_keys(replace(table, columns=table.key_columns))) as batches:
+            async for keys in batches:
+                yield keys
 
     async def scan(self, table: Table) -> AsyncGenerator[Sequence[tuple[Key, Any]]]:
         """It has its own connection, so that the sink can commit meanwhile."""

@@ -76,11 +76,17 @@ class SinkStatus:
             "lag": None if copy is None else sum(table.lag for table in copy.tables),
             "problem": condition.problem,
             "lastCheck": None if copy is None else _time_text(copy.checked_ms),
+            "repairs": None if copy is None else sum(table.repairs for table in copy.tables),
         }
 
     def _table(self, table: TableCopyStatus) -> Entity:
         names = {"relation": table.relation, "topic": table.topic, "target": table.target, "lastCheck": _time_text(table.checked_ms)}
-        return names | {"state": _state_name(table.phase), "lag": table.lag, "problem": self._shown(table.problem)}
+        return names | {
+            "state": _state_name(table.phase),
+            "lag": table.lag,
+            "repairs": table.repairs,
+            "problem": self._shown(table.problem),
+        }
 
     def _shown(self, problem: str | None) -> str | None:
         """The worker has answered for the server's user, and a trace can quote any setting."""
