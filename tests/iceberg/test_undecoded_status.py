@@ -15,7 +15,7 @@ def test_status_warns_until_the_table_is_disabled(tmp_path, monkeypatch):
     with Region(tmp_path, "east") as east:
         east.start("--set", f"odradek.iceberg.warehouse={tmp_path}/tables", "--set", "odradek.iceberg.commit.interval.ms=1000")
         east.run("topic", "create", "orders", "--set", "odradek.iceberg.enable=true", "--set", "odradek.iceberg.mode=keyed")
-        assert run_line("odradek produce orders --context east", AVRO + b"\n").code == 0
+        assert run_line("odradek produce orders --format raw-lines --context east", AVRO + b"\n").code == 0
 
         ran = wait_until(status, "the warning", accept=lambda ran: "odradek.iceberg.registry" in ran.out)
 

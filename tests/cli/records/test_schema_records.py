@@ -168,7 +168,7 @@ def test_value_that_does_not_fit_is_named_and_those_before_it_are_written() -> N
 
 def test_value_that_cannot_be_decoded_stays_as_it_is_and_the_reason_is_told_once(registry: str) -> None:
     # Java's numbers begin with zeros, as values with a schema do.
-    assert run_line("odradek produce plain", b"one\ntwo\n\0\0\0\0\7seven\n\0\0\0\0\7eight\n").code == 0
+    assert run_line("odradek produce plain --format raw-lines", b"one\ntwo\n\0\0\0\0\7seven\n\0\0\0\0\7eight\n").code == 0
 
     quiet, told = run_line("odradek consume plain -e"), run_line(f"odradek consume plain -e --registry {registry}")
 
@@ -179,7 +179,7 @@ def test_value_that_cannot_be_decoded_stays_as_it_is_and_the_reason_is_told_once
 
 
 def test_registry_that_is_away_keeps_no_record_from_being_shown() -> None:
-    assert run_line("odradek produce away", b"\0\0\0\0\1a\n\0\0\0\0\2b\n").code == 0
+    assert run_line("odradek produce away --format raw-lines", b"\0\0\0\0\1a\n\0\0\0\0\2b\n").code == 0
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))  # nobody listens there
 
@@ -190,7 +190,7 @@ def test_registry_that_is_away_keeps_no_record_from_being_shown() -> None:
 
 
 def test_filter_skips_no_record_for_which_the_registry_fails_or_is_missing():
-    assert run_line("odradek produce denied", b"\0\0\0\0\1a\n").code == 0
+    assert run_line("odradek produce denied --format raw-lines", b"\0\0\0\0\1a\n").code == 0
     consume = "odradek consume denied -e --where 'value.id > 1' --skip-errors"
     with ScriptedRegistry(faults=[(403, {"error_code": 40301, "message": "no permission"})] * 10) as denying:
         denied = run_line(f"{consume} --registry {denying.url}")

@@ -37,7 +37,7 @@ def operator(cluster):
 
 
 def test_services_add_the_missing_replicas_of_their_state_topics(cluster, operator, tmp_path, monkeypatch):
-    for module in ("registry.schemas_topic", "connect.serving", "sql.rest.serving"):
+    for module in ("registry.schemas_topic", "connect.serving", "sql.serving.rest.serving"):
         monkeypatch.setattr(f"odradek.{module}.REPLICAS_CHECK_S", 0.2)
     compacted = {"cleanup.policy": "compact"}
     topics = {"_schemas": compacted, "short-configs": compacted, "_confluent-ksql-short_command_topic": KEEPS_EVERYTHING}
