@@ -5,6 +5,7 @@ The tables below need a row for every route. A row has the operations that Kafka
 
 import json
 import random
+import re
 import threading
 from contextlib import ExitStack, contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -127,8 +128,8 @@ CONSOLE = {
     "POST /security/users/delete": ("cluster:ALTER", {"name": "WORK-guest", "confirm": "WORK-guest"}),
     **{f"GET /operations{path}": ("", None) for path in ("", "/transactions", "/tiering")},
     "GET /operations/plan": ("cluster:DESCRIBE", None),
-    # One broker has no replica to move, so this only plans.
-    "POST /operations/start": ("cluster:DESCRIBE", {"confirm": "local"}),
+    # One broker has no replica to move, so the plan is empty.
+    "POST /operations/start": ("cluster:DESCRIBE", {"confirm": "local", "plan": ""}),
     "POST /operations/stop": ("", {}),
     "POST /operations/transactions/abort": ("other", {"id": OTHER, "confirm": OTHER}),
     "POST /topics/create": ("topic:CREATE|cluster:CREATE", {"name": "WORK-new"}),
@@ -274,6 +275,8 @@ def send(site, client, name, row, body):
     if client is not site.proxy and body is not None:
         if "planned" in body:
             body["previewed"] = json.dumps(client.post(path, json=list(body.items()), headers={"x-draft": "1"}).json()["command"])
+        if "plan" in body:
+            body["plan"] = "".join(re.findall(r'name="plan" value="(\w+)"', client.get("operations/plan").text))
         body = list(({"confirm": name} | body).items())
     with client.stream(method, path, json=body) as response:
         for chunk in response.iter_text():

@@ -20,6 +20,7 @@ from odradek.console.cluster.counters import Counters
 from odradek.console.cluster.job import Job
 from odradek.console.cluster.monitor import Monitor
 from odradek.console.cluster.services import Service
+from odradek.console.cluster.shown_plans import ShownPlans
 from odradek.console.cluster.status import service_locators
 from odradek.console.dead_letters.finder import QueueFinder
 from odradek.console.flow.watcher import Watcher
@@ -68,6 +69,7 @@ class Access:
         # By the title and URL of the service.
         self.watchers: dict[tuple[str, str], Watcher] = {}
         self.dead_letters = QueueFinder()
+        self.plans = ShownPlans()
         self._task: asyncio.Task[None] | None = None
         self._http: httpx.AsyncClient | None = None
 

@@ -12,6 +12,7 @@ from starlette.responses import Response
 from odradek.base.identifiers import EARLIEST_LOCAL_TIMESTAMP, EARLIEST_TIMESTAMP, LATEST_TIERED_TIMESTAMP
 from odradek.client import TopicPartition
 from odradek.client.admin.core.transaction_calls import TransactionFilter
+from odradek.client.admin.replica_layout import replica_layout
 from odradek.console.cluster.job import Job
 from odradek.console.errors import Failure
 from odradek.console.http.fields import Fields
@@ -19,6 +20,7 @@ from odradek.console.http.page import Change, Page, Routes, option
 from odradek.console.pages.overview import broker_rows
 from odradek.console.pages.topics import offsets_at
 from odradek.reassignment.execution import Limits
+from odradek.reassignment.joining import layout_after_joins
 from odradek.reassignment.ongoing import list_moves
 from odradek.reassignment.operations import Balance, Drain, Operation
 from odradek.reassignment.votes import plan_handover
@@ -46,12 +48,15 @@ def _operation(query: Fields) -> tuple[str, Operation, list[object]]:
 @routes.get("/operations/plan")
 async def plan_page(page: Page) -> Response:
     title, operation, words = _operation(page.query)
+    layout = await layout_after_joins(page.access.patient_admin)
     plan = await operation.plan(page.access.patient_admin)
+    plan_id = page.access.plans.add(operation, plan, layout, time.monotonic())
     if isinstance(operation, Drain):
         handover = await plan_handover(page.admin, operation.leaving)
         plan = replace(plan, warnings=[*plan.warnings, *handover.notes(is_done=False)])
     moves = page.sliced([*plan.moves, *plan.disk_moves])
-    return page.render("operations/plan.html", heading=title, plan=plan, moves=moves, command=page.command(*words, "--dry-run"))
+    command = page.command(*words, "--dry-run")
+    return page.render("operations/plan.html", heading=title, plan=plan, plan_id=plan_id, moves=moves, command=command)
 
 
 @routes.action("/operations/start")
@@ -61,9 +66,10 @@ def start(page: Page) -> Change:
     command = page.command(*words, *option("--throttle", megabytes and f"{megabytes}MB"))
 
     async def run() -> str:
-        plan = await operation.plan(page.admin)
+        layout = await replica_layout(page.admin)
         if (job := page.access.job) is not None and job.result is None:
             raise Failure(f"{job.title} is still running", "Wait for it, or stop it.", status=409)
+        plan = page.access.plans.current(page.form.text("plan"), operation, layout, time.monotonic())
         limits = Limits(throttle_bytes_per_s=megabytes and megabytes * 1_000_000)
         page.access.job = Job(title, command, page.admin, operation, plan, limits)
         return f"Started: {title.lower()}."
