@@ -11,6 +11,8 @@ from odradek.client.consumer.core.reading_plan import OffsetRange
 from odradek.config.redaction import redacted_config
 from odradek.console.cluster.rebalances import rebalance_waits
 from odradek.console.errors import Failure
+from odradek.console.http.fields import Fields
+from odradek.console.pages.sql_sharing import shared_parameters
 from odradek.console.records.files import parse_records
 from odradek.console.records.scan import Scan
 from odradek.console.records.values import Row, Shown
@@ -117,3 +119,44 @@ def test_cluster_without_sign_in_needs_a_flag_beyond_loopback(host, client):
 def test_shared_service_credentials_are_rejected_where_users_sign_in():
     with pytest.raises(StartRefused, match="all users would share"):
         settings("127.0.0.1", client=SASL, connect="http://admin:secret@127.0.0.1:8083").check()
+
+
+@pytest.mark.parametrize("dialect", ["ksqldb", "standard"])
+@pytest.mark.parametrize(
+    "script",
+    [
+        "CREATE SINK s FROM v INTO 'https://hooks.example.com/hunter2';",
+        "CREATE SOURCE shop FROM 'postgresql://app:hunter2@db/shop';",
+        "SHOW TOPICS; CREATE SINK CONNECTOR c WITH ('x'='hunter2');",
+        "EXPLAIN CREATE SINK CONNECTOR c WITH ('x'='hunter2');",
+        "CREATE STREAM s (a INT) WITH (kafka_topic='t', api_key='hunter2');",
+        "DEFINE x = 'hunter2';",
+        "SET 'x' = 'hunter2';",
+        "ALTER SYSTEM 'x' = 'hunter2';",
+        "INSERT INTO users VALUES ('ada', 'hunter2');",
+        "SELECT * FROM users WHERE pwd IN ('hunter2');",
+        "SELECT url_extract_host('https://hooks.example.com/hunter2');",
+        "SELECT 'hunter2",
+        "SELECT 1; /* hunter2",
+        "SELECT 1 /* hunter2 */ + 1; -- hunter2",
+        "hunter2",
+        pytest.param("SELECT " + "(" * 3_000 + "hunter2", id="nested"),
+    ],
+)
+def test_script_shares_no_secret(script, dialect):
+    assert "hunter2" not in str(shared_parameters(script, Fields([("dialect", dialect)])))
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        "SELECT * FROM staff WHERE job = 'secretary' AND note <> '-- none';",
+        "SET 'auto.offset.reset' = 'earliest';\nSELECT * FROM orders EMIT CHANGES;",
+        "EXPLAIN SELECT 1;",
+        "SHOW CONNECTORS;",
+        "PAUSE SINK `copy`;",
+        "DROP SOURCE `shop`;",
+    ],
+)
+def test_script_without_a_secret_is_shared_as_typed(script):
+    assert shared_parameters(script, Fields(()))["q"] == script

@@ -126,6 +126,13 @@ def test_callback_works_once_in_its_own_browser_and_stays_on_the_console(site):
     assert [(one.status_code, one.headers.get("location")) for one in responses] == [(403, None), (303, "/kafka/c/local/"), (403, None)]
 
 
+@pytest.mark.parametrize(("script", "query"), [("SELECT 1", "?q=SELECT+1"), ("DEFINE pw = 'hunter2'", "")])
+def test_sign_in_returns_only_to_a_script_without_secrets(site, script, query):
+    response = Session(site.url).client.get("sql", params={"q": script})
+    assert f'name="next" value="/kafka/c/local/sql{query}"' in response.text
+    assert "hunter2" not in response.text
+
+
 @pytest.mark.parametrize("user", ["disabled", "renamed"])
 def test_token_is_renewed_until_the_provider_ends_or_changes_the_identity(site, user):
     session = Session(site.url)

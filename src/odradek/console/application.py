@@ -25,6 +25,7 @@ from starlette.types import Message, Receive, Scope, Send
 
 from odradek.base.errors import OdradekError
 from odradek.client import BrokerError, ClientError
+from odradek.config.redaction import redacted_text
 from odradek.console.errors import Failure, failure_of
 from odradek.console.http.fields import Fields
 from odradek.console.http.guards import RESPONSE_HEADERS
@@ -131,6 +132,8 @@ class Console:
         }
         page = Page(request, cluster or self._settings.clusters[0], frame)
         try:
+            if endpoint.safe_query is not None:
+                page.safe_query = endpoint.safe_query(page.query)
             if cluster is None:
                 raise Failure("Unknown cluster", "Choose one from the list of clusters.", status=404)
             response = await self._respond(page, endpoint)
@@ -209,7 +212,9 @@ class Console:
         log.info("changed through the console", extra={"cluster": page.cluster.name, "user": page.access.user, "result": message})
         if change.revoked_user is not None:
             await self._sessions.sign_out_user(change.revoked_user, page.cluster)
-        return JSONResponse({"message": message, "command": change.command, "location": change.next_url})
+        # The browser stores both until the next page shows them. A redacted command would not repeat the change, so it is omitted.
+        command = change.command if redacted_text(change.command) == change.command else ""
+        return JSONResponse({"message": redacted_text(message), "command": command, "location": change.next_url})
 
 
 async def _not_found(page: Page) -> Response:

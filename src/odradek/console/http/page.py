@@ -66,7 +66,10 @@ class Slice:
 
 @final
 class Page:
-    """`frame` has the values that the layout needs. `form` is empty for a GET request."""
+    """`frame` has the values that the layout needs. `form` is empty for a GET request.
+
+    `safe_query` is set if the request's URL can have a secret. It has the parameters that links and the address bar may keep.
+    """
 
     def __init__(self, request: Request, cluster: ClusterSettings, frame: Mapping[str, object]) -> None:
         self.request = request
@@ -75,6 +78,7 @@ class Page:
         self.prefix: str = request.scope[PREFIX_KEY]
         self.query = Fields(request.query_params.multi_items())
         self.form = Fields(())
+        self.safe_query: Mapping[str, str] | None = None
         self.signed_in: Access | None = None
         self._frame = frame
 
@@ -99,7 +103,8 @@ class Page:
 
     def link(self, **changes: object) -> str:
         """The URL of this page with some parameters changed."""
-        return self.prefix + quote(self.request.scope["path"]) + _query_string({**self.request.query_params, **changes})
+        query = self.request.query_params if self.safe_query is None else self.safe_query
+        return self.prefix + quote(self.request.scope["path"]) + _query_string({**query, **changes})
 
     def command(self, *words: object) -> str:
         """An `odradek` command line for this cluster."""
@@ -141,6 +146,7 @@ class Page:
 
 View = Callable[[Page], Awaitable[Response]]
 Action = Callable[[Page], Change]
+QueryFilter = Callable[[Fields], Mapping[str, str]]
 
 
 @final
@@ -154,6 +160,7 @@ class Endpoint:
     action: Action | None = None
     body_bytes_max: int = BODY_BYTES_MAX
     is_public: bool = False
+    safe_query: QueryFilter | None = None
 
 
 @final
@@ -163,9 +170,9 @@ class Routes:
 
     endpoints: list[Endpoint] = field(default_factory=list)
 
-    def get(self, path: str) -> Callable[[View], View]:
-        """Register a page, a fragment or a stream."""
-        return lambda view: self._add(view, Endpoint("GET", path, view=view))
+    def get(self, path: str, safe_query: QueryFilter | None = None) -> Callable[[View], View]:
+        """Register a page, a fragment or a stream. If its URL can have a secret, `safe_query` returns the parameters that have none."""
+        return lambda view: self._add(view, Endpoint("GET", path, view=view, safe_query=safe_query))
 
     def post(self, path: str) -> Callable[[View], View]:
         """Register a form that changes nothing, such as a preview. It also works in read-only mode."""

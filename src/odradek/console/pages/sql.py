@@ -24,6 +24,7 @@ from odradek.console.http.streaming import Event
 from odradek.console.pages.sql_catalog import dependencies, read_catalog, type_name
 from odradek.console.pages.sql_charts import DISPLAYS, chart_events
 from odradek.console.pages.sql_secrets import check_sources, connector_secrets
+from odradek.console.pages.sql_sharing import is_shareable, shared_parameters, without_comments
 from odradek.console.redaction import hiding, redacted_json
 from odradek.console.view.formats import counted
 from odradek.sql.language.dialect import DIALECT_SETTING, TIME_ZONE_SETTING, Dialect
@@ -57,7 +58,7 @@ def unconfigured(page: Page) -> Response:
     )
 
 
-@routes.get("/sql")
+@routes.get("/sql", safe_query=lambda query: shared_parameters(query.exact("q"), query))
 async def editor(page: Page) -> Response:
     if page.cluster.sql is None:
         return unconfigured(page)
@@ -97,9 +98,13 @@ async def query_page(page: Page) -> Response:
     return page.render("sql/query.html", query=redacted_json(query), dependencies=dependencies(query, found["queryDescriptions"]))
 
 
+def _script_text(page: Page) -> str:
+    return page.form.exact("selection") or page.form.required("sql")
+
+
 def _script(page: Page) -> tuple[list[syntax.Statement], dict[str, str]]:
     """The statements to send, and the properties that the form and the script's SET statements give."""
-    text = page.form.required("sql")
+    text = _script_text(page)
     if len(text) > SCRIPT_CHARACTERS_MAX:
         raise Failure(f"The script is longer than {SCRIPT_CHARACTERS_MAX:,} characters", "Run it with the command line.", status=413)
     properties = {"auto.offset.reset": "earliest"} if page.form.flag("earliest") else {}
@@ -123,11 +128,13 @@ def _script(page: Page) -> tuple[list[syntax.Statement], dict[str, str]]:
 
 
 def _command(page: Page, statements: Sequence[syntax.Statement], properties: dict[str, str]) -> str:
-    if any(isinstance(one, syntax.CreateConnector | syntax.CreateDatabaseSource | syntax.CreateSink) for one in statements):
-        # A connector's settings can have secrets, which belong neither on the page nor in a shell's history.
+    dialect = Dialect.of({DIALECT_SETTING: page.form.text("dialect")})
+    if not is_shareable(_script_text(page), dialect):
+        # Secrets belong neither on the page nor in a shell's history.
         return command_line("sql", "--server", sql_server(page).url, "-f", "script.sql")
     settings = ["SET '{}'='{}';".format(name.replace("'", "''"), value.replace("'", "''")) for name, value in properties.items()]
-    script, line = " ".join([*settings, *(one.text for one in statements)]), ("sql", "--server", sql_server(page).url, "-e")
+    script = " ".join([*settings, *(without_comments(one.text, dialect) for one in statements)])
+    line = ("sql", "--server", sql_server(page).url, "-e")
     # Double quotes keep SQL's single quotes readable, but cannot protect `!` from a shell's history expansion.
     if "!" in script:
         return command_line(*line, script)
@@ -148,10 +155,12 @@ def _name_to_confirm(page: Page, statements: Sequence[syntax.Statement]) -> str 
 
 @routes.post("/sql/run")
 async def run_script(page: Page) -> Response:
-    return page.events(_events(page, *_script(page)))
+    return page.events(_events(page))
 
 
-async def _events(page: Page, statements: list[syntax.Statement], properties: dict[str, str]) -> AsyncGenerator[Event]:
+async def _events(page: Page) -> AsyncGenerator[Event]:
+    yield "address", page.url("sql", **shared_parameters(page.form.exact("sql"), page.form))
+    statements, properties = _script(page)
     command, text = _command(page, statements, properties), "\n".join(one.text for one in statements)
     yield "progress", None
     if not all(isinstance(one, _READS) for one in statements):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import fields, is_dataclass
 
@@ -31,16 +31,18 @@ async def check_sources(access: Access, server: Service, statements: Sequence[sy
 
 def source_names(statements: Sequence[syntax.Statement]) -> set[str]:
     """The names that the statements read from, in upper case."""
-    return {node.full_name.upper() for node in _nodes(statements) if isinstance(node, SourceRef)}
+    return {node.full_name.upper() for node in syntax_nodes(statements) if isinstance(node, SourceRef)}
 
 
-def _nodes(statements: Sequence[syntax.Statement]) -> Iterator[object]:
+def syntax_nodes(statements: Sequence[syntax.Statement]) -> Iterator[object]:
     """Every node of the syntax trees, including those of subqueries."""
     pending: list[object] = list(statements)
     while pending:
         yield (node := pending.pop())
         if isinstance(node, tuple | list):
             pending += node
+        elif isinstance(node, Mapping):
+            pending += node.values()
         elif is_dataclass(node):
             pending += (getattr(node, one.name) for one in fields(node))
 

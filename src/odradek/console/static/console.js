@@ -4,6 +4,7 @@
 //   form[data-submit]          a GET form that is submitted when a list or a checkbox changes
 //   [data-when="name=a,b"]     shown while the form's field has one of these values
 //   [data-open=ID]             opens a dialog, and fills its fields from `data-values`
+//   [data-preview]             a review of a form's input, which ends when that input changes
 //   [data-stream=URL]          receives server-sent events into its `[data-slot]` elements
 //   [data-refresh=SECONDS]     reloaded from the page's URL
 //   [data-centered]            starts scrolled to its current link, or else its first
@@ -18,6 +19,9 @@ const all = (selector, within = document) => [...within.querySelectorAll(selecto
 
 // This runs before the first paint, so the page does not flash in the wrong theme.
 if (localStorage.theme) root.dataset.theme = localStorage.theme;
+
+// A link or a history entry can have a secret. The server gives the address without it.
+if (root.dataset.address) history.replaceState(null, "", root.dataset.address + location.hash);
 
 function toggleTheme() {
   const isDark = root.dataset.theme ? root.dataset.theme === "dark" : matchMedia("(prefers-color-scheme: dark)").matches;
@@ -36,6 +40,35 @@ async function showResponse(target, response) {
   const text = await response.text();
   if (response.headers.get("content-type")?.startsWith("text/html")) target.innerHTML = text;
   else target.replaceChildren(notice(text));
+}
+
+// Reviews
+
+// The form and the input that each review belongs to.
+const reviews = new WeakMap();
+
+function selectedText(field) {
+  const text = field.matches("[data-editor]") ? field.value.slice(field.selectionStart, field.selectionEnd) : "";
+  return text.trim() ? text : "";
+}
+
+function inputOf(form) {
+  const fields = all("input, select, textarea", form).filter((field) => !field.closest(".result"));
+  return JSON.stringify(fields.map((field) => [field.value, field.checked, selectedText(field)]));
+}
+
+// `source` has the form and its input at the time of the request, because the user can type while the response is on its way.
+function addReviews(container, source) {
+  for (const review of all("[data-preview]", container)) if (!reviews.has(review)) reviews.set(review, source);
+  endOutdatedReviews();
+}
+
+function endOutdatedReviews() {
+  for (const review of all("[data-preview]")) {
+    const source = reviews.get(review);
+    if (source && source.input === inputOf(source.form)) continue;
+    review.replaceWith(document.getElementById("outdated-template").content.cloneNode(true));
+  }
 }
 
 // Forms
@@ -75,16 +108,21 @@ function post(url, pairs, headers = {}, signal = undefined) {
 
 async function submit(form, submitter) {
   if (form.ariaBusy) return;
-  const result = form.querySelector(".result") ?? document.getElementById("toast");
+  const source = { form, input: inputOf(form) };
+  const ownResult = form.querySelector(".result");
+  // An edit can end a review while its request is running, and an error must still appear.
+  const resultArea = () => (ownResult?.isConnected ? ownResult : document.getElementById("toast"));
   form.ariaBusy = "true";
   try {
     const pairs = await fieldsOf(form, submitter, false);
     if (submitter) submitter.disabled = true;
     const response = await post(submitter?.getAttribute("formaction") ?? form.getAttribute("action"), pairs);
     if (response.headers.get("content-type") !== "application/json") {
+      const result = resultArea();
       const preview = result.querySelector("[data-preview]");
       await showResponse(result, response);
       if (preview?.contains(submitter)) result.prepend(preview);
+      addReviews(result, source);
       result.scrollIntoView({ block: "nearest" });
       return;
     }
@@ -93,7 +131,7 @@ async function submit(form, submitter) {
     if (done.location) location.assign(done.location);
     else location.reload();
   } catch (error) {
-    result.replaceChildren(error instanceof RangeError ? notice(error.message) : unreachable());
+    resultArea().replaceChildren(error instanceof RangeError ? notice(error.message) : unreachable());
   } finally {
     form.ariaBusy = null;
     if (submitter) submitter.disabled = false;
@@ -152,7 +190,7 @@ function showDone() {
 
 const streams = new WeakMap();
 
-async function stream(panel, request) {
+async function stream(panel, request, source = undefined) {
   streams.get(panel)?.abort();
   const controller = new AbortController();
   streams.set(panel, controller);
@@ -174,9 +212,13 @@ async function stream(panel, request) {
     for await (const [name, data] of events(response)) {
       if (name === "end") ending = null;
       else if (name === "progress") Object.assign(progress, { hidden: data === null, value: data ?? 0 });
+      else if (name === "address") history.replaceState(null, "", data);
       else if (name === "status") slot(name).textContent = data;
       else if (name === "prepend" || name === "append") addRows(slot("rows"), name, data);
-      else slot(name).innerHTML = data;
+      else {
+        slot(name).innerHTML = data;
+        if (source) addReviews(slot(name), source);
+      }
       if (name === "axes" && focusedId) document.getElementById(focusedId)?.focus();
       if (name === "failure") ending = "Failed";
     }
@@ -220,16 +262,11 @@ function addRows(body, where, html) {
 }
 
 async function runQuery(form) {
+  const source = { form, input: inputOf(form) };
   const pairs = await fieldsOf(form, null, false);
-  const editor = form.querySelector("[data-editor]");
-  const selected = editor.value.slice(editor.selectionStart, editor.selectionEnd);
-  if (selected.trim()) pairs.push([editor.name, selected]);
-  // The URL shares the script, unless it is long or may contain a secret.
-  const isShareable = editor.value.length < DRAFT_CHARACTERS_MAX && !/connector|password|secret/i.test(editor.value);
-  const choices = pairs.filter(([name, value]) => value && ["dialect", "zone", "show", "x", "y", "split"].includes(name));
-  history.replaceState(null, "", isShareable ? `?${new URLSearchParams([["q", editor.value], ...choices])}` : location.pathname);
+  pairs.push(["selection", selectedText(form.querySelector("[data-editor]"))]);
   const panel = Object.assign(document.getElementById(form.dataset.streamTo), { hidden: false });
-  stream(panel, (signal) => post(form.getAttribute("action"), pairs, {}, signal));
+  stream(panel, (signal) => post(form.getAttribute("action"), pairs, {}, signal), source);
 }
 
 // Fragments
@@ -308,17 +345,24 @@ document.addEventListener("submit", (event) => {
   const form = event.target;
   if (form.getAttribute("method") !== "post") return;
   event.preventDefault();
+  // A field can change without an event, so a review is checked again before it acts.
+  endOutdatedReviews();
+  if (!(event.submitter ?? form).isConnected) return;
   if (form.dataset.streamTo) runQuery(form);
   else submit(form, event.submitter);
 });
 
 document.addEventListener("input", ({ target }) => {
   if (!target.form) return;
-  // A preview no longer applies once the form has changed.
-  if (!target.closest(".result")) target.form.querySelector("[data-preview]")?.remove();
+  endOutdatedReviews();
   updateForm(target.form);
   if ("submit" in target.form.dataset && target.matches("select, [type=checkbox]")) target.form.requestSubmit();
 });
+
+document.addEventListener("selectionchange", endOutdatedReviews);
+
+// After Back, the browser restores fields later than DOMContentLoaded, and without input events.
+addEventListener("pageshow", () => all("form").forEach(updateForm));
 
 let previousKey = "";
 document.addEventListener("keydown", (event) => {

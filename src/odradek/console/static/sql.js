@@ -32,8 +32,16 @@ document.addEventListener("DOMContentLoaded", () => {
     backdrop.scrollTop = editor.scrollTop;
   }
 
+  // A text area hides its selection when it loses the focus.
+  function labelRunButton() {
+    form.querySelector("[data-run-label]").textContent = selectedText(editor) ? "Run selection" : "Run";
+  }
+
   highlight();
+  addEventListener("pageshow", highlight);
   editor.addEventListener("input", highlight);
+  editor.addEventListener("input", labelRunButton);
+  document.addEventListener("selectionchange", labelRunButton);
   editor.addEventListener("scroll", () => (backdrop.scrollTop = editor.scrollTop));
 
   document.addEventListener("change", ({ target }) => {
