@@ -296,8 +296,8 @@ class StandbyCommands:
 
     def _attach(self, command: Json) -> list[MetadataRecord]:
         """Give a standby a lease under which no tombstone is removed, until it reports its offsets."""
-        standby.require_supported(command, "servers", "The standby's controller")
         standby_id = self._sender(command)
+        standby.require_supported(command, "servers", "The standby's controller")
         leases = leases_of(self.image)
         if standby_id not in leases and len(leases) >= STANDBYS_MAX:
             raise _rejected(f"The primary already has {STANDBYS_MAX} standbys. Remove one with `odradek standby remove`.")
@@ -320,8 +320,8 @@ class StandbyCommands:
         return [value_record(key, servers)]
 
     def _renew(self, command: Json) -> list[MetadataRecord]:
-        standby.require_supported(command, "servers", "The standby's controller")
         standby_id = self._sender(command)
+        standby.require_supported(command, "servers", "The standby's controller")
         lease = leases_of(self.image).get(standby_id)
         if lease is None or lease.id != command["lease"]:
             return []
