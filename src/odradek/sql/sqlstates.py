@@ -79,8 +79,8 @@ CONDITION_NAMES: Final = {
 
 # Python's own library has one class for all of these, so only its messages distinguish them.
 _PYTHON_MESSAGES: Final = (
-    (DATETIME_OVERFLOW, re.compile(r"date value out of range|(year -?\d+|day) is out of range|\w+ must be in \d+\.\.")),
-    (OUT_OF_RANGE, re.compile(r"math domain error|cannot convert float")),
+    (DATETIME_OVERFLOW, re.compile(r"date value out of range|year -?\d+ is out of range|\w+( \d+)? must be in (range )?\d+\.\.")),
+    (OUT_OF_RANGE, re.compile(r"math domain error|expected (a \w+ input|a number (in range|between)|argument value)|cannot convert float")),
     (INVALID_PARAMETER, re.compile(r"(non-hexadecimal number found in )?fromhex\(\)")),
 )
 _TAG: Final = re.compile(r"\[SQLSTATE (\w{5})\] ")
