@@ -113,7 +113,9 @@ class Delivery:
             self.hurry()
             done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
             self.when_done(partial(settle, done))
-            yield from done
+            # A compiled `yield from` passes a cancellation on with a deprecated call, whose warning can be an error.
+            for awaited in done.__await__():  # noqa: UP028
+                yield awaited
         return self.result()
 
     def _locate(self) -> tuple[PendingBatch | None, int]:
