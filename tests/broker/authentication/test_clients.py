@@ -230,7 +230,7 @@ def test_client_is_told_when_its_password_is_wrong(ways: dict[str, Way], talk: T
         # As it looks to a client whose clock is an hour behind, when the certificate was made a moment ago.
         (
             {"begins": HOUR},
-            "certificate is not yet valid; if it should be valid, compare the clocks",
+            "certificate is not yet valid.*; if it should be valid, compare the clocks",
             "or not be valid yet by the peer's clock",
         ),
         ({"host": "example.org"}, "IP address mismatch", "the peer does not accept our certificate: it may name another host"),
