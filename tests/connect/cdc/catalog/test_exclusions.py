@@ -179,6 +179,20 @@ def test_a_column_that_had_an_excluded_name_only_during_a_stop_is_a_secret(shop)
 
 
 @only_postgres
+def test_a_copy_of_a_table_with_a_generated_column_is_recognized_in_the_wal(shop):
+    """The WAL omits the generated column, and the copy's other names have changed before the first check."""
+    shop.sql(*USERS, "ALTER TABLE users ADD lower_mail text GENERATED ALWAYS AS (lower(mail)) STORED")
+    shop.start(scope=scope(shop, "users.hash"))
+    shop.assert_equal("users")
+    shop.stop()
+    shop.sql("CREATE TABLE copy (LIKE users INCLUDING ALL)", "INSERT INTO copy (id, mail, hash) SELECT id, mail, hash FROM users")
+    shop.sql("ALTER TABLE copy RENAME hash TO digest")
+    shop.resume()
+    assert "may have its values: digest." in shop.settled()["copy"].problem
+    assert "s3cret" not in published(shop)
+
+
+@only_postgres
 def test_an_older_transaction_after_a_migration_does_not_suspend_its_table_for_good(shop):
     shop.sql(*USERS, "ALTER TABLE users ADD note text")
     shop.start(scope=scope(shop, "hash"))

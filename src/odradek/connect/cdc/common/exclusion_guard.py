@@ -85,6 +85,8 @@ class KnownTable(msgspec.Struct, frozen=True, omit_defaults=True):
     is_explained: bool = False
     is_gone: bool = False
     root: str = ""
+    # PostgreSQL's generated columns, which its WAL may omit.
+    generated: list[str] = []
 
     @property
     def suspects(self) -> dict[str, Secret]:
@@ -120,8 +122,10 @@ class _Originals:
     def __init__(self, tables: Iterable[KnownTable]) -> None:
         self._by_secret: dict[str, dict[tuple[frozenset[str], bool], KnownTable]] = defaultdict(dict)
         for table in tables:
-            for name in table.secrets.keys() & table.names:
-                self._by_secret[name].setdefault((frozenset(table.names), name in table.excluded), table)
+            all_names = frozenset(table.names)
+            for names in (all_names, all_names.difference(table.generated)):
+                for name in table.secrets.keys() & names:
+                    self._by_secret[name].setdefault((names, name in table.excluded), table)
 
     def copied(self, version: TableVersion) -> dict[str, Secret]:
         names, secrets = set(version.names), {}
@@ -238,6 +242,7 @@ class ExclusionGuard:
             doubt,
             previous.is_explained,
             root=version.root,
+            generated=sorted(version.inputs) if version.id else [],
         )
 
     def recognized(self, version: TableVersion) -> dict[str, Secret]:
