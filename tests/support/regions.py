@@ -95,6 +95,13 @@ class Region:
     def run(self, *words):
         return output_of(*map(str, words), "--context", self.name)
 
+    def read_repaired(self, read_copy):
+        """A sink keeps the rows that a restore or a failover has removed from its topic. This follows the remedy if one reports them."""
+        for line in self.run("sql", "-e", "SHOW SINKS").splitlines():
+            if "DIFFERS" in line and "that the topic has not deleted" in line:
+                self.run("sink", "repair", line.split()[0], "--yes")
+        return read_copy()
+
     @contextmanager
     def frozen(self):
         self.process.send(signal.SIGSTOP)

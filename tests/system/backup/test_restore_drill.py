@@ -15,6 +15,7 @@ import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from itertools import count
 from pathlib import Path
 
@@ -228,10 +229,13 @@ class Drill:
         ]
 
     def check_results(self, platform):
-        for read in self._totals(platform):
-            eventually(read, sorted(self.query(TOTALS)), WAIT_S)
+        read_view, *read_copies = self._totals(platform)
+        totals = sorted(self.query(TOTALS))
+        eventually(read_view, totals, WAIT_S)
+        for read_copy in read_copies:
+            eventually(partial(platform.read_repaired, read_copy), totals, WAIT_S)
         orders = "SELECT id, shop, amount, status FROM orders ORDER BY id"
-        eventually(lambda: self.query(orders, "reports"), self.query(orders), WAIT_S)
+        eventually(partial(platform.read_repaired, lambda: self.query(orders, "reports")), self.query(orders), WAIT_S)
         eventually(lambda: booked_payments(platform), payments(platform), WAIT_S)
         jobs = {int(job) for _, job in platform.committed("jobs")}
         eventually(lambda: jobs - self.done_jobs().keys(), set(), WAIT_S)

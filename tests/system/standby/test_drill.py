@@ -10,6 +10,7 @@ import threading
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from itertools import count
 from pathlib import Path
 
@@ -180,8 +181,11 @@ class Drill:
         ]
 
     def check_results(self, region):
-        for read in self._totals(region):
-            eventually(read, sorted(self.query(TOTALS)), WAIT_S)
+        read_view, *read_copies = self._totals(region)
+        totals = sorted(self.query(TOTALS))
+        eventually(read_view, totals, WAIT_S)
+        for read_copy in read_copies:
+            eventually(partial(region.read_repaired, read_copy), totals, WAIT_S)
         requests = committed(region, "requests")
         for topic in ("debits", "credits"):
             eventually(lambda topic=topic: committed(region, topic), requests, WAIT_S)
