@@ -20,7 +20,7 @@ from odradek.health.history import History
 from odradek.health.sample import Sample
 from odradek.health.servers import Service, ServiceKind
 from odradek.protocol.standby import StandbyStatus
-from odradek.web.cluster_permissions import allows_on_cluster
+from odradek.services.cluster_permissions import allows_on_cluster
 
 T = TypeVar("T")
 # Finding a service's address can itself need a request.

@@ -21,7 +21,7 @@ from odradek.client.admin.core.group_listing import GroupListing
 from odradek.client.admin.core.log_dir_calls import LogDirectory
 from odradek.client.connection.core.cluster import NO_LEADER, Cluster
 from odradek.protocol.standby import StandbyStatus
-from odradek.web.cluster_permissions import allows_on_cluster
+from odradek.services.cluster_permissions import allows_on_cluster
 
 T = TypeVar("T")
 

@@ -23,7 +23,7 @@ from odradek.mirror.core.service_state import (
     user_of_named_topic,
 )
 from odradek.security.acl import AclOperation
-from odradek.web.cluster_permissions import allows_on_cluster
+from odradek.services.cluster_permissions import allows_on_cluster
 
 # Changelogs are written with every transaction, and listing all groups that often would cost more than copying them.
 _BUSY_TOPICS_AGE_S_MAX: Final = 1.0

@@ -31,6 +31,7 @@ from odradek.config.broker.own_settings import AUDIT_TOPIC
 from odradek.config.resource_type import ResourceType
 from odradek.records.record import Record
 from odradek.security.acl import AclOperation
+from odradek.services.cluster_permissions import allows_on_cluster
 from odradek.services.core.usage import (
     COMPACTED,
     KEEPS_EVERYTHING,
@@ -42,7 +43,6 @@ from odradek.services.core.usage import (
     partition_problem,
     setting_problem,
 )
-from odradek.web.cluster_permissions import allows_on_cluster
 from odradek.web.connect_topics import STATUS_KEYS, first_records, is_config_record
 from odradek.web.usage import audit_use
 

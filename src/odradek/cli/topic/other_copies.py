@@ -16,6 +16,8 @@ from odradek.client.admin.requests import Questions
 from odradek.client.admin.standby import optional_status
 from odradek.client.errors import ClientError
 from odradek.protocol.standby import StandbyStatus
+from odradek.security.acl import AclOperation
+from odradek.services.cluster_permissions import allows_on_cluster
 
 # A running standby renews its lease every ten seconds.
 AWAY_MS_MIN: Final = 30_000
@@ -26,6 +28,9 @@ FILES_SHOWN_MAX: Final = 10
 async def copy_notes(admin: AdminClient, topics: Collection[str]) -> list[str]:
     """Warnings for the operator. The change is already made, so a failed query does not fail the command."""
     if not topics:
+        return []
+    # The query would be denied, which the audit log would record as an attempt by this user.
+    if await allows_on_cluster(admin, AclOperation.DESCRIBE_CONFIGS) is False:
         return []
     try:
         broker_ids = [broker_id for broker_id, broker in (await admin.describe_cluster()).brokers.items() if not broker.is_fenced]

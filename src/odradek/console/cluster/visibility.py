@@ -14,7 +14,7 @@ from odradek.client.connection.requester import Deadline
 from odradek.console.cluster.access import READ_TIMEOUT_S, Access
 from odradek.console.cluster.services import Metric
 from odradek.health.sample import Sample, optional
-from odradek.web.cluster_permissions import allows_on_cluster
+from odradek.services.cluster_permissions import allows_on_cluster
 
 
 async def may_monitor(access: Access) -> bool:
