@@ -92,4 +92,7 @@ def test_restored_table_names_the_restore_and_continues_after_its_remedy(stack):
         target.run("DROP TABLE items; CREATE TABLE items (id int PRIMARY KEY); INSERT INTO items VALUES (7)")
         sink.await_status("blocked", "restored from a dump")
         stack.sql(f"CREATE OR REPLACE SINK {sink.name} FROM {source.name}.items INTO '{target.url}' WITH (TAKE_OVER = TRUE)")
+        sink.await_status("differs", "1 extra row that the topic has not deleted")
+        sink.await_equal(source, target, "SELECT * FROM items WHERE id = 1")
+        sink.job("repair")
         sink.await_equal(source, target, "SELECT * FROM items")
