@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import mmap
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -18,13 +20,21 @@ def anonymous_bytes() -> int:
     return next(int(line.split()[1]) for line in lines if line.startswith("Anonymous:")) * 1024
 
 
-@pytest.mark.skipif(not Path("/sys/kernel/mm/transparent_hugepage").exists(), reason="this system has no huge pages")
-def test_one_page_of_each_block_is_kept_until_the_end() -> None:
-    kept_bytes = BLOCKS_COUNT * mmap.PAGESIZE
+def print_anonymous_bytes() -> None:
     before = anonymous_bytes()
-
     with memory_at_hand(BLOCKS_COUNT * BLOCK_BYTES):
         meanwhile = anonymous_bytes()
+    print(before, meanwhile, anonymous_bytes())
 
-    assert meanwhile - anonymous_bytes() >= kept_bytes // 2
+
+@pytest.mark.skipif(not Path("/sys/kernel/mm/transparent_hugepage").exists(), reason="this system has no huge pages")
+def test_one_page_of_each_block_is_kept_until_the_end(pytestconfig) -> None:
+    """The counts are those of a whole process, and this one has the threads and the heap of earlier tests."""
+    kept_bytes = BLOCKS_COUNT * mmap.PAGESIZE
+    program = "from tests.benchmarks.test_memory import print_anonymous_bytes; print_anonymous_bytes()"
+
+    output = subprocess.check_output([sys.executable, "-c", program], cwd=pytestconfig.rootpath)
+
+    before, meanwhile, after = map(int, output.split())
+    assert meanwhile - after >= kept_bytes // 2
     assert meanwhile - before <= 8 * kept_bytes
