@@ -82,7 +82,11 @@ def choose_point(histories: Mapping[str, History], at_ms: int | None, history_na
         if not named:
             raise BackupError(f"the bucket has no history {history_name}, but only {', '.join(sorted(points))}")
         points = named
-    candidates = [point for found in points.values() if (point := found[-1] if at_ms is None else point_at(found, at_ms)) is not None]
+    candidates = []
+    for found in points.values():
+        candidate = found[-1] if at_ms is None else point_at(found, at_ms)
+        if candidate is not None:
+            candidates.append(candidate)
     if not candidates:
         earliest_ms = min(point.time_ms for found in points.values() for point in found)
         raise BackupError(f"the backup has no point that early; its first is from {point_time_text(earliest_ms)}")
