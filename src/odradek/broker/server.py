@@ -87,7 +87,7 @@ class Server:
         controller_names = settings[CONTROLLER_LISTENER_NAMES]
         receive_buffer = bytearray(RECEIVE_SIZE)
         connection_ids = itertools.count(1)
-        self._budget = ReceiveBudget(settings[QUEUED_MAX_REQUEST_BYTES])
+        self._budgets = {is_controller: ReceiveBudget(settings[QUEUED_MAX_REQUEST_BYTES]) for is_controller in (False, True)}
         unsent = UnsentResponses(settings[UNSENT_RESPONSES_MAX_BYTES])
         self._listeners = [
             Listener(
@@ -99,7 +99,7 @@ class Server:
                 network=network,
                 readiness=readiness,
                 receive_buffer=receive_buffer,
-                budget=self._budget,
+                budget=self._budgets[endpoint.name in controller_names],
                 unsent=unsent,
                 connection_ids=connection_ids,
                 tls=None if tls_of is None else tls_of(endpoint),
@@ -276,7 +276,7 @@ class Server:
 
     def drop_unused_buffers(self) -> int:
         """As `ReceiveBudget.drop_unused`."""
-        return self._budget.drop_unused()
+        return sum(budget.drop_unused() for budget in self._budgets.values())
 
     def waiting_requests(self) -> list[WaitingRequest]:
         """The requests of all connections that are waiting for their response."""

@@ -27,7 +27,7 @@ SPARE_BYTES_MAX: Final = 6 << 20
 
 @final
 class ReceiveBudget:
-    """Tracks the bytes of partly received frames and pools their buffers. One per node."""
+    """Tracks the bytes of partly received frames and pools their buffers. A node's controller listeners have their own."""
 
     __slots__ = ("_spare", "_spare_bytes", "_used_classes", "_waiting", "size_max", "used")
 

@@ -10,6 +10,7 @@ import resource
 import socket
 import time
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Final
 
@@ -293,3 +294,23 @@ def test_address_is_refused_when_it_has_enough_connections(greedy: Greedy, neigh
     for connection in connections:
         connection.close()
     assert_eventually(lambda: f"max.connections.per.ip={CONNECTIONS_MAX}" in greedy.node.log_tail(), True)
+
+
+def test_requests_wait_at_the_default_limit_on_memory(tmp_path):
+    """Each upload announces its size and stalls. The node allocates only what has arrived."""
+    node = OdradekNode(tmp_path, {})
+    node.start()
+    host, port = node.bootstrap.split(":")
+    with ExitStack() as stack:
+        stack.callback(node.stop)
+        uploads = [stack.enter_context(socket.create_connection((host, int(port)))) for _ in range(6)]
+        for upload in uploads[:5]:
+            upload.sendall((100 * MEGABYTE).to_bytes(4, "big") + bytes(20 * MEGABYTE))
+
+        uploads[5].settimeout(2)
+        with pytest.raises(TimeoutError):
+            uploads[5].sendall((100 * MEGABYTE).to_bytes(4, "big") + bytes(20 * MEGABYTE))
+
+        uploads[0].close()
+        uploads[5].settimeout(NEIGHBOUR_WAITS_S_MAX)
+        uploads[5].sendall(bytes(20 * MEGABYTE))

@@ -167,7 +167,8 @@ def _check_replica_lag(settings: Settings) -> None:
 
 
 def _check_request_size(settings: Settings) -> None:
-    if settings[network.QUEUED_MAX_REQUEST_BYTES] > 0:
+    # The default does not limit the size of a request: a larger one is received alone.
+    if settings.is_given(network.QUEUED_MAX_REQUEST_BYTES) and settings[network.QUEUED_MAX_REQUEST_BYTES] > 0:
         _not_above(settings, network.SOCKET_REQUEST_MAX_BYTES, network.QUEUED_MAX_REQUEST_BYTES)
 
 

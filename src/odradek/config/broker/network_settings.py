@@ -112,7 +112,9 @@ QUEUED_MAX_REQUESTS = integer(
 )
 
 QUEUED_MAX_REQUEST_BYTES = long(
-    "queued.max.request.bytes", -1, "The maximum bytes of requests in progress before no more are read; -1 is no limit."
+    "queued.max.request.bytes",
+    512 << 20,
+    "The maximum bytes of requests in progress before no more are read; -1 is no limit. A larger request is read when no other is.",
 )
 
 MAX_CONNECTIONS = integer("max.connections", INT_MAX, "The maximum number of connections to the node.", scope=CLUSTER_WIDE, minimum=0)
