@@ -93,7 +93,7 @@ def stopped(sink):
 
 
 def test_sink_resumes_exactly_after_its_worker_was_off_for_longer_than_the_offsets_retention(tmp_path):
-    with Kafka(NO_RETENTION | {"group.initial.rebalance.delay.ms": "0"}) as kafka:
+    with Kafka(NO_RETENTION | {"offsets.retention.minutes": "10080", "group.initial.rebalance.delay.ms": "0"}) as kafka:
         with WorkerServer(kafka.bootstrap) as worker:
             sink = FileSink(kafka, worker, tmp_path)
             sink.send("ab")

@@ -35,6 +35,7 @@ INTERVALS_MS = {
     "log.retention.check.interval.ms": 2_000,
     "log.segment.delete.delay.ms": 0,
     "log.cleaner.backoff.ms": 2_000,
+    "offsets.retention.minutes": 10_080,
     "offsets.retention.check.interval.ms": 2_000,
     "producer.id.expiration.check.interval.ms": 2_000,
     "transaction.remove.expired.transaction.cleanup.interval.ms": 2_000,

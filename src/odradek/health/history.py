@@ -22,7 +22,7 @@ GROUP_RATE_MS: Final = 60_000
 
 @final
 class Lags(Mapping[str, int]):
-    """The lags of one point. Abandoned groups stay for a week, so the points share their names, and their numbers while those are equal."""
+    """The lags of one point. Abandoned groups stay, so the points share their names, and their numbers while those are equal."""
 
     def __init__(self, lags: Mapping[str, int], previous: Mapping[str, int]) -> None:
         self._indexes: dict[str, int]

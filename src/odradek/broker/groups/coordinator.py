@@ -108,6 +108,12 @@ class GroupCoordinator(LazyCoordinator["GroupShard"]):
         )
 
 
+def _offsets_retention_ms(configuration: DynamicConfiguration) -> int | None:
+    if not configuration.current.is_given(setting.OFFSETS_RETENTION_MINUTES):
+        return None
+    return configuration[setting.OFFSETS_RETENTION_MINUTES] * MS_PER_MINUTE
+
+
 def _settings_of(configuration: DynamicConfiguration) -> Callable[[], GroupSettings]:
     """Return a getter for the current group settings. It is cached because reading them for every offset would cost 11 µs."""
     from odradek.coordinator.group.settings import GroupSettings, MigrationPolicy
@@ -121,7 +127,7 @@ def _settings_of(configuration: DynamicConfiguration) -> Callable[[], GroupSetti
             groups_max=configuration[GROUPS_PER_PARTITION_MAX],
             metadata_bytes_max=max(METADATA_BYTES_MAX_MIN, PROTOCOLS_EXPECTED_MAX * configuration[MESSAGE_MAX_BYTES]),
             offset_metadata_bytes_max=configuration[setting.OFFSET_METADATA_MAX_BYTES],
-            offsets_retention_ms=configuration[setting.OFFSETS_RETENTION_MINUTES] * MS_PER_MINUTE,
+            offsets_retention_ms=_offsets_retention_ms(configuration),
             offsets_retention_check_interval_ms=configuration[setting.OFFSETS_RETENTION_CHECK_INTERVAL_MS],
             consumer_session_timeout_ms=configuration[setting.GROUP_CONSUMER_SESSION_TIMEOUT_MS],
             consumer_heartbeat_interval_ms=configuration[setting.GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS],

@@ -177,8 +177,8 @@ OFFSETS_TOPIC_COMPRESSION_CODEC = integer(
 
 OFFSETS_RETENTION_MINUTES = integer(
     "offsets.retention.minutes",
-    10_080,
-    "How long the offsets of a group without members are kept.",
+    INT_MAX,
+    "How long the offsets of a group without members are kept. By default they stay, unless the coordinator nears its limit of groups.",
     importance=HIGH,
     minimum=1,
 )

@@ -49,7 +49,8 @@ class GroupSettings:
     # How long a new member may wait for its first JoinGroup response. Its session timeout applies after that.
     new_member_join_timeout_ms: int = 300_000
     offset_metadata_bytes_max: int = 4_096
-    offsets_retention_ms: int = 604_800_000
+    # None keeps the offsets while their topic exists, unless the shard nears `groups_max`.
+    offsets_retention_ms: int | None = None
     offsets_retention_check_interval_ms: int = 600_000
     # Consumer group settings. A group can override the first three.
     consumer_session_timeout_ms: int = 45_000

@@ -4,6 +4,9 @@ Both tasks run in chunks and yield between them, because a shard may hold a mill
 topic is distinguished from those of a recreated topic by its topic id (`OffsetRequests.fetch`). Transactional offsets have no topic id and
 are deleted immediately. So are pending transactional offsets, so that a late marker cannot commit them for a new topic with the same name.
 
+Without `offsets.retention.minutes`, offsets do not expire, because a group that returns without them skips or repeats records. Abandoned
+groups would then fill the shard, so a shard that is nearly full evicts the empty groups that have been idle longest.
+
 A coordinator that missed a deletion while loading or down detects it after loading. Apache Kafka keeps such offsets until they expire.
 """
 
@@ -29,6 +32,11 @@ TOMBSTONES_PER_PART_MAX: Final = 500
 OFFSETS_PER_PART_MAX: Final = 10_000
 # The delay between chunks.
 PAUSE_MS: Final = 1
+# Eviction keeps this share of `groups_max` free for new groups.
+FREE_GROUPS_RATIO: Final = 0.1
+# Apache Kafka's default retention. A group that Kafka would keep is never evicted.
+EVICTED_IDLE_MS_MIN: Final = 7 * 86_400_000
+_NEVER_MS: Final = 1 << 62
 
 Action = Callable[[Moment], Outcome]
 # The tombstones of one step, and the number of offsets scanned. If they fill a chunk, they are replayed before the next step.
@@ -135,23 +143,59 @@ class OffsetCleaning:
         return self._go_on("expiry", self._expired_offsets(now.wall_ms), self._schedule_expiry, now)
 
     def _expired_offsets(self, now_ms: int) -> Iterator[Step]:
-        for group_id in list(self._groups.ids):
-            is_complete = False
-            while not is_complete:
-                group = self._groups.get(group_id)
-                # Share groups never expire, because their offsets are stored by the share coordinator.
-                if group is None or group.type_name == "share":
-                    break
-                expired, offsets_count = self._expired_of(group, now_ms)
-                is_complete = len(expired) <= TOMBSTONES_PER_PART_MAX
-                records = [offset_tombstone(group_id, topic, index) for topic, index in expired[:TOMBSTONES_PER_PART_MAX]]
-                if len(expired) == offsets_count and is_complete and group.is_empty and not self._offsets.has_pending(group_id):
-                    records += self._forget_group(group)
-                yield records, offsets_count + 1
-
-    def _expired_of(self, group: Group, now_ms: int) -> tuple[list[tuple[str, int]], int]:
-        """Return the group's partitions with expired offsets, and its total number of offsets."""
         retention_ms = self._settings().offsets_retention_ms
+        for group_id in list(self._groups.ids):
+            yield from self._expire_group(group_id, now_ms, _NEVER_MS if retention_ms is None else retention_ms)
+        if retention_ms is None:
+            yield from self._evict_idle_groups(now_ms)
+
+    def _evict_idle_groups(self, now_ms: int) -> Iterator[Step]:
+        groups_max = self._settings().groups_max
+        kept_count = int(groups_max * (1 - FREE_GROUPS_RATIO))
+        if len(self._groups) <= kept_count:
+            return
+        # The expiry of this pass is replayed first, so that its groups do not count.
+        yield [], OFFSETS_PER_PART_MAX
+        idle_groups: list[tuple[int, str]] = []
+        for group_id in list(self._groups.ids):
+            idle_since_ms = self._idle_since_ms(group_id)
+            if idle_since_ms is not None and now_ms - idle_since_ms >= EVICTED_IDLE_MS_MIN:
+                idle_groups.append((idle_since_ms, group_id))
+            yield [], sum(map(len, self._offsets.of_group(group_id).values())) + 1
+        excess_count = max(0, len(self._groups) - kept_count)
+        for idle_since_ms, group_id in sorted(idle_groups)[:excess_count]:
+            # The group can have returned between two chunks.
+            if self._idle_since_ms(group_id) == idle_since_ms:
+                yield from self._expire_group(group_id, now_ms, EVICTED_IDLE_MS_MIN)
+
+    def _idle_since_ms(self, group_id: str) -> int | None:
+        """Return when an empty group last had a member or committed an offset. None if it is in use or has no offsets."""
+        group = self._groups.get(group_id)
+        if group is None or not group.is_empty or self._offsets.has_pending(group_id):
+            return None
+        times_ms = [
+            max(committed.commit_timestamp_ms, group.expiry_base_ms(committed) or 0)
+            for by_partition in self._offsets.of_group(group_id).values()
+            for committed in by_partition.values()
+        ]
+        return max(times_ms, default=None)
+
+    def _expire_group(self, group_id: str, now_ms: int, retention_ms: int) -> Iterator[Step]:
+        is_complete = False
+        while not is_complete:
+            group = self._groups.get(group_id)
+            # Share groups never expire, because their offsets are stored by the share coordinator.
+            if group is None or group.type_name == "share":
+                break
+            expired, offsets_count = self._expired_of(group, now_ms, retention_ms)
+            is_complete = len(expired) <= TOMBSTONES_PER_PART_MAX
+            records = [offset_tombstone(group_id, topic, index) for topic, index in expired[:TOMBSTONES_PER_PART_MAX]]
+            if len(expired) == offsets_count and is_complete and group.is_empty and not self._offsets.has_pending(group_id):
+                records += self._forget_group(group)
+            yield records, offsets_count + 1
+
+    def _expired_of(self, group: Group, now_ms: int, retention_ms: int) -> tuple[list[tuple[str, int]], int]:
+        """Return the group's partitions with expired offsets, and its total number of offsets."""
         group_id = group.group_id
         expired: list[tuple[str, int]] = []
         offsets_count = 0

@@ -42,7 +42,7 @@ _LEASE_S: Final = 3.0
 _PROMPT_S: Final = 0.5
 _LAZY_S: Final = 5.0
 _CLOCK_S: Final = 60.0
-# The brokers delete an offset after offsets.retention.minutes, which is a week by default.
+# The brokers delete an offset after offsets.retention.minutes, which is a week on Apache Kafka.
 _REWRITE_S: Final = 600.0
 _MISSING_CHECKS: Final = 4
 _RETRIES_S: Final = Backoff(0.5, 30.0)

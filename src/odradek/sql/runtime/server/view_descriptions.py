@@ -23,7 +23,7 @@ from odradek.sql.runtime.server.state import Deployment, State
 log = logging.getLogger("odradek.sql")
 
 REFRESH_S: Final = 10.0
-# The brokers delete an offset after offsets.retention.minutes, which is a week by default.
+# The brokers delete an offset after offsets.retention.minutes, which is a week on Apache Kafka.
 _REWRITE_MS: Final = 600_000
 _POLL_S: Final = 0.1
 
