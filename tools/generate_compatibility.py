@@ -23,6 +23,7 @@ from odradek.protocol.apis import API_BY_KEY, TELEMETRY_KEYS, ApiEntry
 ROOT = Path(__file__).parent.parent
 FACTS = Path(__file__).parent / "compatibility.txt"
 DIFFERENCES = Path(__file__).parent / "request_differences.toml"
+DEFAULTS = Path(__file__).parent / "default_differences.toml"
 TARGET = ROOT / "COMPATIBILITY.md"
 HANDLERS = Path("src/odradek/broker/handlers")
 
@@ -46,6 +47,11 @@ clock times, disk sizes, automatic placement and the wording of messages, and ac
 [FINDINGS.md](tests/system/conformance/FINDINGS.md) lists those that scripted tests cover, such as malformed requests and timeouts.
 """
 
+DEFAULTS_INTRODUCTION = """\
+## Changed defaults
+
+These broker defaults differ from Apache Kafka's, which can lose records or exhaust a node. In a mixed cluster, Kafka's brokers keep theirs.
+"""
 
 RIGHTS_INTRODUCTION = """\
 ## Required ACLs
@@ -133,6 +139,12 @@ def _difference_table() -> list[str]:
     return ["| situation | Kafka | Odradek |", "|---|---|---|", *rows]
 
 
+def _default_table() -> list[str]:
+    entries = tomllib.loads(DEFAULTS.read_text())["default"]
+    rows = [f"| {entry['subject']} | {entry['kafka']} | {entry['odradek']} | {entry['restore']} |" for entry in entries]
+    return ["| subject | Kafka | Odradek | for Kafka's behaviour |", "|---|---|---|---|", *rows]
+
+
 def compatibility_text(facts: Facts, root: Path) -> str:
     """The whole document.
 
@@ -144,6 +156,7 @@ def compatibility_text(facts: Facts, root: Path) -> str:
     heading = ["| key | API | versions | listener | notes |", "|--:|---|---|---|---|"]
     rights = ["| API | ACL |", "|---|---|", *(f"| {entry.name} | {right_text(RULES[entry.key])} |" for entry in API_BY_KEY.values())]
     lines = [INTRODUCTION, f"{served} of {len(rows)} APIs are served.", "", *heading, *rows, ""]
+    lines += [DEFAULTS_INTRODUCTION, *_default_table(), ""]
     lines += [DIFFERENCES_INTRODUCTION, *_difference_table(), "", RIGHTS_INTRODUCTION, *rights]
     return "\n".join(lines) + "\n"
 

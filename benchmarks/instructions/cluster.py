@@ -47,6 +47,7 @@ def node_settings(node_id: int, ports: Ports, directory: Path) -> dict[str, obje
         "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "super.users": "User:ANONYMOUS",
         "metadata.max.idle.interval.ms": NO_OP_INTERVAL_MS,
+        "default.replication.factor": 1,
         "min.insync.replicas": 2,
         "group.initial.rebalance.delay.ms": 0,
         "offsets.topic.num.partitions": INTERNAL_PARTITIONS_COUNT,

@@ -14,6 +14,7 @@ from odradek.config.client_metrics.table import CLIENT_METRICS_SETTINGS
 from odradek.config.group.table import GROUP_SETTINGS
 from odradek.config.setting import DynamicScope, Effect, Setting
 from odradek.config.topic.table import TOPIC_SETTINGS
+from tests.config.changed_defaults import CHANGED_DEFAULTS, with_our_default
 
 TABLES: Mapping[str, Mapping[str, Setting[object]]] = {
     "broker": BROKER_SETTINGS,
@@ -27,7 +28,7 @@ BEYOND_KAFKA = ("confluent.", "share.redelivery.backoff.")
 
 def facts() -> list[list[str]]:
     lines = (Path(__file__).parent / "kafka_settings.tsv").read_text().splitlines()
-    return [line.split("\t") for line in lines if not line.startswith("#")]
+    return [with_our_default(line.split("\t")) for line in lines if not line.startswith("#")]
 
 
 def row_of(table: str, setting: Setting[object]) -> list[str]:
@@ -85,3 +86,10 @@ def test_settings_that_guard_something_are_refused_rather_than_ignored() -> None
 def test_secrets_are_known_by_their_type() -> None:
     assert BROKER_SETTINGS["ssl.key.password"].is_sensitive
     assert not BROKER_SETTINGS["ssl.keystore.location"].is_sensitive
+
+
+@pytest.mark.parametrize("name", CHANGED_DEFAULTS)
+def test_changed_default_is_listed_for_users(name):
+    page = (Path(__file__).parents[2] / "COMPATIBILITY.md").read_text()
+
+    assert f"`{name}" in page.partition("## Changed defaults")[2].partition("\n## ")[0]

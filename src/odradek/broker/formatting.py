@@ -22,9 +22,11 @@ from odradek.broker.quorum.stored_levels import require_supported_levels
 from odradek.broker.quorum.voters import local_voter
 from odradek.config.broker.listeners import controller_listeners
 from odradek.config.broker.node_settings import CONTROLLER_QUORUM_VOTERS, NODE_ID, PROCESS_ROLES
+from odradek.config.broker.own_settings import AUTOMATIC_REPLICATION_ENABLE
 from odradek.config.broker.precedence import log_directories, metadata_log_directory
+from odradek.config.broker.table import DEFAULT_REPLICATION_FACTOR, MIN_INSYNC_REPLICAS
 from odradek.config.settings import Settings
-from odradek.controller.activation import bootstrap_records
+from odradek.controller.activation import bootstrap_records, cluster_default_record
 from odradek.metadata.feature_levels import METADATA_VERSION_LATEST, METADATA_VERSION_NAMES
 from odradek.protocol.internal_records.metadata import UserScramCredentialRecord
 from odradek.raft import metadata_log
@@ -54,7 +56,7 @@ class FormatRequest:
     """The options of a format. Directories that are already formatted are an error unless `ignore_formatted` is set.
 
     `features` override the default levels of `metadata_version`. `voters` are those of a NAMED quorum. `users` are the initial SCRAM
-    credentials.
+    credentials. With `has_automatic_replication`, a cluster that starts from these directories enables it, unless the settings decide.
     """
 
     cluster_id: str
@@ -64,6 +66,7 @@ class FormatRequest:
     ignore_formatted: bool = False
     voters: VoterSet | None = None
     users: Sequence[UserScramCredentialRecord] = ()
+    has_automatic_replication: bool = False
 
 
 def format_directories(
@@ -253,6 +256,8 @@ def _write(directory: str, settings: Settings, request: FormatRequest, *, filesy
     directory_id = random_uuid(rng)
     filesystem.make_directories(directory)
     records = [*bootstrap_records(request.metadata_version, request.features), *request.users]
+    if request.has_automatic_replication and _leaves_replication_open(settings):
+        records.append(cluster_default_record(AUTOMATIC_REPLICATION_ENABLE.name, "true"))
     write_bootstrap(filesystem, directory, records, request.metadata_version, now_ms)
     kind = "data directory"
     if directory == metadata_log_directory(settings):
@@ -266,6 +271,12 @@ def _write(directory: str, settings: Settings, request: FormatRequest, *, filesy
     meta = MetaProperties(cluster_id=request.cluster_id, node_id=settings[NODE_ID], directory_id=directory_id)
     write_meta_properties(filesystem, directory, meta, now_ms)
     return f"Formatting {kind} {directory} with metadata.version {METADATA_VERSION_NAMES[request.metadata_version]}."
+
+
+def _leaves_replication_open(settings: Settings) -> bool:
+    if settings.is_given(AUTOMATIC_REPLICATION_ENABLE):
+        return False
+    return not (settings.is_given(DEFAULT_REPLICATION_FACTOR) and settings.is_given(MIN_INSYNC_REPLICAS))
 
 
 def _voters_of(settings: Settings, request: FormatRequest, directory_id: Uuid) -> VoterSet | None:

@@ -82,9 +82,9 @@ def activation_records(
 
 def min_insync_replicas_record(defaults: TopicDefaults) -> ConfigRecord:
     """The cluster-wide min.insync.replicas record, which eligible leader replicas (ELR) require."""
-    return ConfigRecord(
-        resource_type=ResourceType.BROKER,
-        resource_name=CLUSTER_DEFAULT,
-        name=MIN_INSYNC_REPLICAS.name,
-        value=str(defaults.static_min_insync_replicas),
-    )
+    return cluster_default_record(MIN_INSYNC_REPLICAS.name, str(defaults.static_min_insync_replicas))
+
+
+def cluster_default_record(name: str, value: str) -> ConfigRecord:
+    """The record that sets a dynamic default for all brokers."""
+    return ConfigRecord(resource_type=ResourceType.BROKER, resource_name=CLUSTER_DEFAULT, name=name, value=value)

@@ -21,6 +21,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import Misuse, RequestRefused
 from odradek.base.identifiers import random_uuid, uuid_to_text
 from odradek.base.quick_dataclass import dataclass
+from odradek.config.broker.automatic_replication import FULL_MIN_ISR, MIN_ISR_NAME
 from odradek.controller import (
     acl_changes,
     configs,
@@ -33,9 +34,10 @@ from odradek.controller import (
     scram_credentials,
     topic_deletion,
 )
-from odradek.controller.activation import activation_records
+from odradek.controller.activation import activation_records, cluster_default_record
 from odradek.controller.brokers import BrokerDecisions, BrokerSessions
 from odradek.controller.config_rules import ConfigRules
+from odradek.controller.configs import with_cleared_elr
 from odradek.controller.controller_registrations import QuorumPresence, decide_register_controller, decide_unregister_controller
 from odradek.controller.directory_assignment import decide_assign_replicas_to_dirs
 from odradek.controller.in_sync_changes import decide_alter_partition
@@ -345,7 +347,13 @@ class Controller:
         return _widened(updates.decide(cast("UpdateFeaturesRequest", request), situation.api_version))
 
     def _register_broker(self, request: Message, situation: Situation) -> ControllerDecision:
-        return _widened(self._brokers(situation).register(cast("BrokerRegistrationRequest", request)))
+        registration = cast("BrokerRegistrationRequest", request)
+        decision = self._brokers(situation).register(registration)
+        if self._settings.topic_defaults.raises_min_insync_replicas(self._image, registration.broker_id):
+            # It precedes the registration, so that no topic has three replicas and the former minimum.
+            raised = with_cleared_elr(self._image, [cluster_default_record(MIN_ISR_NAME, str(FULL_MIN_ISR))])
+            decision = Decision(records=[*raised, *decision.records], response=decision.response, is_atomic=False)
+        return _widened(decision)
 
     def _heartbeat(self, request: Message, situation: Situation) -> ControllerDecision:
         heartbeat = cast("BrokerHeartbeatRequest", request)

@@ -18,7 +18,6 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.base.identifiers import METADATA_TOPIC_NAME, Uuid
 from odradek.base.quick_dataclass import dataclass
-from odradek.config.broker.automatic_replication import replication_factor_for
 from odradek.config.resource_type import ResourceType
 from odradek.controller.config_rules import ConfigRules
 from odradek.controller.placement import (
@@ -137,8 +136,7 @@ class CreateTopics:
             return Refusal(ErrorCode.INVALID_PARTITIONS, "Number of partitions was set to an invalid non-positive value.")
         factor = topic.replication_factor
         if factor == USE_DEFAULT:
-            limit = self.defaults.automatic_replication_factor_max
-            factor = self.defaults.replication_factor if limit is None else replication_factor_for(len(self.image.cluster.brokers), limit)
+            factor = self.defaults.default_replication_factor(self.image)
         return place_partitions(self.image, self._partition_count(topic), factor, self.rng)
 
     def _assigned(self, topic: CreatableTopic) -> list[PartitionRegistration] | Refusal:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from odradek.base.quick_dataclass import dataclass
+from odradek.config.broker.automatic_replication import FULL_MIN_ISR, FULL_REPLICATION_FACTOR, replication_factor_for
+from odradek.config.broker.own_settings import AUTOMATIC_REPLICATION_ENABLE
 from odradek.config.setting import Setting
 from odradek.config.topic.settings import MIN_INSYNC_REPLICAS, UNCLEAN_LEADER_ELECTION_ENABLE
 from odradek.metadata.image import MetadataImage
@@ -18,6 +20,30 @@ class TopicDefaults:
     automatic_replication_factor_max: int | None = None
     static_min_insync_replicas: int = 1
     static_unclean_leader_election_enable: bool = False
+    static_automatic_replication_enable: bool = False
+    # A value that the operator has set does not follow `odradek.automatic.replication.enable`.
+    is_replication_factor_given: bool = False
+    is_min_insync_replicas_given: bool = False
+
+    def default_replication_factor(self, image: MetadataImage) -> int:
+        """Return the replication factor of a topic that is created without one."""
+        limit = self.automatic_replication_factor_max
+        if limit is None and not self.is_replication_factor_given and self._is_automatic(image):
+            limit = FULL_REPLICATION_FACTOR
+        return self.replication_factor if limit is None else replication_factor_for(len(image.cluster.brokers), limit)
+
+    def raises_min_insync_replicas(self, image: MetadataImage, broker_id: int) -> bool:
+        """Whether the registration of this broker, as the cluster's third, raises the cluster's default to `FULL_MIN_ISR`."""
+        brokers = image.cluster.brokers
+        is_third = broker_id not in brokers and len(brokers) + 1 == FULL_REPLICATION_FACTOR
+        if not is_third or self.is_min_insync_replicas_given or not self._is_automatic(image):
+            return False
+        stored = image.configs.of_cluster().get(MIN_INSYNC_REPLICAS.name)
+        return stored is None or MIN_INSYNC_REPLICAS.parse(stored) < FULL_MIN_ISR
+
+    def _is_automatic(self, image: MetadataImage) -> bool:
+        value = image.configs.of_cluster().get(AUTOMATIC_REPLICATION_ENABLE.name)
+        return self.static_automatic_replication_enable if value is None else AUTOMATIC_REPLICATION_ENABLE.parse(value)
 
     def min_insync_replicas(self, image: MetadataImage, topic: str) -> int:
         """Return the topic's `min.insync.replicas`."""

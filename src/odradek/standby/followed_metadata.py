@@ -13,7 +13,6 @@ from typing import Final
 
 from odradek.base.identifiers import Uuid
 from odradek.base.name_lists import abbreviated
-from odradek.config.broker.automatic_replication import replication_factor_for
 from odradek.config.resource_type import ResourceType
 from odradek.config.topic.followed_defaults import LOCAL_TOPIC_SETTINGS
 from odradek.config.topic.remote_rules import has_remote_storage
@@ -105,10 +104,8 @@ def creation_records(image: MetadataImage, snapshot: Snapshot, own: OwnCluster, 
 
 def _replication_factor(image: MetadataImage, topic: TopicSnapshot, own: OwnCluster) -> int:
     """The standby's default, or the primary's factor if that is higher and the standby has the brokers for it."""
-    brokers_count, defaults = len(image.cluster.brokers), own.topic_defaults
-    limit = defaults.automatic_replication_factor_max
-    default = defaults.replication_factor if limit is None else replication_factor_for(brokers_count, limit)
-    return max(default, min(topic.replication_factor, brokers_count))
+    default = own.topic_defaults.default_replication_factor(image)
+    return max(default, min(topic.replication_factor, len(image.cluster.brokers)))
 
 
 def epoch_records(image: MetadataImage, offsets: PointOffsets) -> Iterator[MetadataRecord]:

@@ -15,6 +15,7 @@ from odradek.config.value_text import SettingType
 from odradek.protocol.internal_records.metadata import ConfigRecord
 from odradek.protocol.messages.describe_configs import DescribeConfigsResourceResult
 from odradek.protocol.messages.incremental_alter_configs import AlterableConfig, AlterConfigsResource
+from tests.config.changed_defaults import with_our_default
 from tests.config.config_node import ConfigNode
 
 SET, DELETE, APPEND, SUBTRACT = AlterOperation
@@ -38,7 +39,7 @@ SOURCES = {ConfigSource.DEFAULT: "D", ConfigSource.STATIC_BROKER: "S", ConfigSou
 
 def kafkas_response(resource: str) -> list[str]:
     lines = (Path(__file__).parents[2] / "config" / "described_by_kafka.tsv").read_text().splitlines()
-    return [line for line in lines if line.startswith(f"{resource}\t")]
+    return ["\t".join(with_our_default(line.split("\t"))) for line in lines if line.startswith(f"{resource}\t")]
 
 
 def in_notation(resource: str, entry: DescribeConfigsResourceResult) -> str:

@@ -71,6 +71,7 @@ class Cluster:
             "auto.create.topics.enable": "false",
             "auto.leader.rebalance.enable": "false",
             "default.replication.factor": size,
+            "min.insync.replicas": 1,
             "transaction.max.timeout.ms": LONG_MS,
             # The records are a day old, so each product's periodic check would expire their producers at another time.
             "producer.id.expiration.ms": 2**31 - 1,

@@ -22,11 +22,16 @@ SOURCES: Final = Path(__file__).resolve().parents[3] / "src"
 class NodeProcess:
     """One node with settings of its own, in `directory`."""
 
-    def __init__(self, directory: Path, settings: Mapping[str, str], *, format_options: tuple[str, ...] = ()) -> None:
+    def __init__(
+        self, directory: Path, settings: Mapping[str, str], *, format_options: tuple[str, ...] = (), has_automatic_replication: bool = False
+    ) -> None:
         directory.mkdir(parents=True, exist_ok=True)
         self._log = directory / "node.log"
         self.properties = directory / "server.properties"
         lines = {"controller.listener.names": "CONTROLLER", "log.dirs": str(directory / "data")} | dict(settings)
+        if not has_automatic_replication:
+            # Apache Kafka and earlier releases, which share these clusters, have these defaults.
+            lines = {"default.replication.factor": "1", "min.insync.replicas": "1"} | lines
         self.properties.write_text("".join(f"{name}={value}\n" for name, value in lines.items()))
         self._format_options = format_options
         self.data = directory / "data"

@@ -11,13 +11,13 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from odradek.broker.configs.dynamic import DynamicConfiguration
-from odradek.config.broker.automatic_replication import MIN_ISR_NAME, automatic_values
+from odradek.config.broker.automatic_replication import FULL_REPLICATION_FACTOR, MIN_ISR_NAME, automatic_values, replication_factor_for
 from odradek.config.broker.dynamic import DYNAMIC_SETTINGS
 from odradek.config.broker.listener_overrides import parse_listener_override
 from odradek.config.broker.log_settings import LOG_FLUSH_INTERVAL_MS, LOG_FLUSH_SCHEDULER_INTERVAL_MS
-from odradek.config.broker.own_settings import AUDIT_TOPIC, AUTOMATIC_REPLICATION_SETTINGS
+from odradek.config.broker.own_settings import AUDIT_TOPIC, AUTOMATIC_REPLICATION_ENABLE, AUTOMATIC_REPLICATION_SETTINGS
 from odradek.config.broker.precedence import SYNONYMS
-from odradek.config.broker.table import BROKER_SETTINGS
+from odradek.config.broker.table import BROKER_SETTINGS, DEFAULT_REPLICATION_FACTOR
 from odradek.config.client_metrics.table import CLIENT_METRICS_SETTINGS
 from odradek.config.group.table import GROUP_SETTINGS, group_values
 from odradek.config.resource_type import ConfigSource
@@ -47,6 +47,8 @@ def describe_broker(configuration: DynamicConfiguration, wanted: Wanted, brokers
     """Describe all broker configs, including unknown ones that were set. Automatic replication settings follow `brokers_count`."""
     visible = [name for name, setting in BROKER_SETTINGS.items() if not setting.is_internal]
     automatic = automatic_values(configuration.current, brokers_count)
+    if configuration[AUTOMATIC_REPLICATION_ENABLE] and not configuration.current.is_given(DEFAULT_REPLICATION_FACTOR):
+        automatic.setdefault(DEFAULT_REPLICATION_FACTOR.name, replication_factor_for(brokers_count, FULL_REPLICATION_FACTOR))
     entries = [
         _broker_entry(configuration, name, wanted, lambda synonyms: synonyms)
         for name in wanted.names([*visible, *configuration.current.given])

@@ -25,6 +25,7 @@ from odradek.config.broker import table as setting
 from odradek.config.broker.automatic_replication import automatic_limits
 from odradek.config.broker.listeners import Endpoint, broker_listeners, controller_listeners
 from odradek.config.broker.own_settings import (
+    AUTOMATIC_REPLICATION_ENABLE,
     AUTOMATIC_REPLICATION_SETTINGS,
     FENCE_ENDED_BROKERS,
     LEADER_IMBALANCE_PER_BROKER_PERCENTAGE,
@@ -198,6 +199,9 @@ def _controller(settings: Settings, cluster_id: str, rng: random.Random) -> Cont
                 ),
                 static_min_insync_replicas=settings[setting.MIN_INSYNC_REPLICAS],
                 static_unclean_leader_election_enable=settings[setting.UNCLEAN_LEADER_ELECTION_ENABLE],
+                static_automatic_replication_enable=settings[AUTOMATIC_REPLICATION_ENABLE],
+                is_replication_factor_given=settings.is_given(setting.DEFAULT_REPLICATION_FACTOR),
+                is_min_insync_replicas_given=settings.is_given(setting.MIN_INSYNC_REPLICAS),
             ),
             is_topic_deletion_enabled=settings[setting.DELETE_TOPIC_ENABLE],
             broker_session_timeout_ms=settings[setting.BROKER_SESSION_TIMEOUT_MS],

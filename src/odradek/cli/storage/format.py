@@ -81,6 +81,7 @@ def run(options: argparse.Namespace) -> int:
         ignore_formatted=options.ignore_formatted,
         voters=_voters(settings, options.initial_controllers),
         users=[_user(text) for text in options.add_scram],
+        has_automatic_replication=True,
     )
     make_new_files_private(settings)
     sentences = format_directories(settings, request, filesystem=RealFileSystem(), clock=SystemClock(), rng=random.SystemRandom())

@@ -111,6 +111,14 @@ AUTOMATIC_REPLICATION_SETTINGS = listing(
     "fills in this list.",
 )
 
+AUTOMATIC_REPLICATION_ENABLE = boolean(
+    "odradek.automatic.replication.enable",
+    False,
+    "Whether default.replication.factor and min.insync.replicas follow the number of brokers unless the controller's file sets them. "
+    "`odradek storage format` makes true the dynamic default of a new cluster.",
+    scope=CLUSTER_WIDE,
+)
+
 CONTROLLER_ADDRESSES = listing(
     "odradek.controller.addresses",
     (),

@@ -10,6 +10,7 @@ from odradek.protocol.messages.alter_configs import AlterConfigsResource as Whol
 from odradek.protocol.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse
 from odradek.protocol.messages.incremental_alter_configs import AlterableConfig, AlterConfigsResource, IncrementalAlterConfigsRequest
 from odradek.protocol.messages.list_config_resources import ListConfigResourcesRequest
+from tests.config.changed_defaults import CHANGED_DEFAULTS
 from tests.system.conformance.differential.scripts import make_topic, script, settle
 from tests.system.conformance.differential.wire import Exchange
 from tests.system.conformance.nodes import LISTING
@@ -68,7 +69,7 @@ def _tell_all(exchange: Exchange, label: str, request: DescribeConfigsRequest) -
     configs = [setting for setting in result.configs if setting.name != "odradek.automatic.replication.settings"]
     exchange.transcript.append(f"{label}: error {result.error_code}, {len(configs)} settings")
     for setting in sorted(configs, key=lambda setting: setting.name):
-        if setting.name in _OWN_TO_A_NODE:
+        if setting.name in _OWN_TO_A_NODE or setting.name in CHANGED_DEFAULTS:
             setting.value, setting.synonyms, setting.config_source = "", [], 0
         exchange.transcript.append(f"  {exchange.notation.text_of_part(setting)}")
 

@@ -27,6 +27,7 @@ HEARTBEAT_MS: Final = 3_000
 SETTINGS: Final = {
     "offsets.topic.num.partitions": 1,
     "share.coordinator.state.topic.num.partitions": 3,
+    "default.replication.factor": 1,
     "min.insync.replicas": 2,
     "group.initial.rebalance.delay.ms": 0,
     "group.share.min.record.lock.duration.ms": SESSION_MS,

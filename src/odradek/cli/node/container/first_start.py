@@ -48,6 +48,7 @@ def plan_format(node: ContainerNode, settings: Settings, filesystem: FileSystem)
         quorum=quorum,
         voters=None if node.initial_controllers is None else initial_voters(settings, node.initial_controllers),
         users=[password_record(user.mechanism, user.name, user.password, secrets.token_bytes(SALT_SIZE)) for user in node.scram_users],
+        has_automatic_replication=True,
     )
 
 
