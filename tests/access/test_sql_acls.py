@@ -103,6 +103,7 @@ STATEMENTS = {
         *("ALTER TABLE totals RENAME TO x", "ALTER TABLE totals OWNER TO tester", "CREATE INDEX ON totals (failed)", "DROP INDEX by_count"),
         "CREATE OR REPLACE MATERIALIZED VIEW totals AS SELECT k, COUNT(*) AS n FROM orders GROUP BY k",
         *("DROP STREAM orders", "DROP MATERIALIZED VIEW totals", "ALTER STREAM orders ADD COLUMN x INT", "DROP TYPE zebra_type"),
+        *("ALTER STREAM orders SET (ON_ERROR = 'SKIP')", "ALTER STREAM orders SKIP UNREADABLE RECORDS (PARTITION 0 OFFSET 0)"),
         *("CREATE TYPE zebra_type AS INT", "CREATE TYPE alias AS zebra_type", "CREATE TYPE alias AS zebr_type", "ALTER SYSTEM 'a' = 'b'"),
         "CREATE OR REPLACE STREAM orders (k STRING KEY, n INT, x INT) WITH (KAFKA_TOPIC='shop-orders', VALUE_FORMAT='AVRO')",
         "CREATE OR REPLACE STREAM cards (x INT) WITH (KAFKA_TOPIC='shop-orders', VALUE_FORMAT='JSON')",

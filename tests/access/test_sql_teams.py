@@ -212,3 +212,24 @@ def test_suspended_view_names_the_missing_acl_only_to_its_owner(cluster, sql):
     eventually(lambda: "lacks Read on the topic pay-owned" in error_of("leaver"), True)
     of_reader = error_of("reader")
     assert ["is not running" in of_reader, "pay-owned" in of_reader] == [True, False]
+
+
+def test_only_the_owner_accepts_the_omission_of_a_record(cluster, sql, team, admin):
+    cluster.admin.create_topics({"pay-dirty": NewTopic(1)})
+    cluster.add_user("viewer", acl("viewer", "READ", "pay-dirty"))
+    team.execute("CREATE STREAM dirty_text (v text) WITH (KAFKA_TOPIC = 'pay-dirty', FORMAT = 'KAFKA')")
+    team.execute("CREATE STREAM dirty (n int) WITH (KAFKA_TOPIC = 'pay-dirty', FORMAT = 'JSON')")
+    team.execute("""INSERT INTO dirty_text VALUES ('{"n": 1}'), ('{"n": 2}'), ('{"n"')""")
+    changes = "SKIP UNREADABLE RECORDS (PARTITION 0 OFFSET 2)", "SET (ON_ERROR = 'SKIP')"
+
+    with sql.postgres("viewer", dbname="standard") as viewer:
+        for statement in (f"ALTER {subject} {change}" for subject in ("STREAM dirty", "TOPIC 'pay-dirty'") for change in changes):
+            with pytest.raises(psycopg.errors.InsufficientPrivilege):
+                viewer.execute(statement)
+        team.execute(f"ALTER STREAM dirty {changes[0]}")
+        admin.execute(f"ALTER TOPIC 'pay-dirty' {changes[0]}")
+
+        assert rows(viewer, "SELECT sum(n) FROM dirty") == rows(viewer, 'SELECT sum(n) FROM "pay-dirty"') == [(3,)]
+        assert rows(viewer, "SELECT rowoffset FROM skipped_records.dirty") == [(2,)]
+    with sql.postgres("analyst", dbname="standard") as analyst, pytest.raises(psycopg.errors.UndefinedTable):
+        analyst.execute("SELECT * FROM skipped_records.dirty")

@@ -94,7 +94,7 @@ class EvolvedTools:
 
     def check_evolved_ad_hoc(self, record):
         (columns, spec), offset, misfits = self.stream, self.tools.offset(record), []
-        options = {"is_key": False, "on_misfit": misfits.append}
+        options = {"is_key": False, "on_misfit": lambda _, reason: misfits.append(reason)}
         reader = RegisteredColumns(self.tools.formats, spec, columns, self.case.topic, range(len(columns)), **options)
         arrays = reader.decode(self.tools.raw.slice(offset, 1).to_batches()[0])
         found = {one.name: storage_of(one.type).values(array)[0] for one, array in zip(columns, arrays, strict=True)}

@@ -25,7 +25,7 @@ _SHAREABLE_PROPERTIES: Final = ("auto.offset.reset", TIME_ZONE_SETTING)
 _SHAREABLE_KINDS: Final = (
     *(syntax.QueryStatement, syntax.Print, syntax.Show, syntax.Describe, syntax.RefreshView, syntax.InsertSelect),
     *(syntax.CreateSource, syntax.CreateAsSelect, syntax.CreateView, syntax.CreatePlainView, syntax.CreateIndex, syntax.CreateType),
-    *(syntax.AlterSource, syntax.RenameView, syntax.TransferOwner, syntax.ControlQuery, syntax.ControlSink),
+    *(syntax.AlterSource, syntax.AlterSkips, syntax.RenameView, syntax.TransferOwner, syntax.ControlQuery, syntax.ControlSink),
     *(syntax.DropSource, syntax.DropDatabaseSource, syntax.DropSink, syntax.DropConnector, syntax.DropIndex, syntax.DropType),
 )
 

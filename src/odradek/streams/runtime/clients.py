@@ -49,6 +49,8 @@ class Environment:
     placement: Callable[[], Placement | None] = field(default=lambda: None)
     # Every task commits these values with its offsets. The owner of the instance may add some at any time.
     offset_values: dict[str, int] = field(default_factory=dict, compare=False)
+    # Called before a task starts, with the id of each input's topic and with the values that the task commits with its offsets.
+    on_task_start: Callable[[Mapping[TopicPartition, str], dict[str, int]], None] = field(default=lambda topic_ids, values: None)
     # Where to start in partitions without a committed offset. The application accounts for the earlier records.
     start_offsets: Mapping[TopicPartition, int] = field(default_factory=dict, compare=False)
     # Whether the application reports its results as wrong after an input was recreated, or retention has overtaken a running

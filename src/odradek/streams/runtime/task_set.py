@@ -278,6 +278,7 @@ class TaskSet:
             if partition.partition == 0 and partition.topic in self._first_counts:
                 task.core.context.offset_metadata[metadata_key(FIRST_COUNT, partition.topic)] = self._first_counts[partition.topic]
         self.input.resume(sorted(partitions))
+        self._clients.environment.on_task_start(self._positions.input_ids(partitions), task.core.context.offset_metadata)
         self._check_edits(task)
         for change in update_session_gaps(task.core.sub_topology.stores.values(), task.core.context.offset_metadata):
             self._warnings.add(f"existing sessions keep their former gap: {change}. To recompute them, reset the application")

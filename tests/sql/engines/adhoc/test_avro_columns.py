@@ -89,7 +89,9 @@ def damaged(rng, data):
 
 def outcome(formats, columns, used, values):
     misfits = []
-    reader = RegisteredColumns(formats, format_spec("AVRO"), columns, "t", used, is_key=False, on_misfit=misfits.append)
+    reader = RegisteredColumns(
+        formats, format_spec("AVRO"), columns, "t", used, is_key=False, on_misfit=lambda *misfit: misfits.append(misfit)
+    )
     records = raw_batch([ConsumerRecord("t", 0, 0, 0, None, one) for one in [b"skipped", *values]]).slice(1)
     try:
         return [(one.type, repr(one.to_pylist())) for one in reader.decode(records)], len(misfits)

@@ -32,8 +32,9 @@ def test_columns_follow_the_records_outside_the_sample(cluster, expression, valu
 
 def test_odd_field_affects_only_itself_unless_the_query_is_strict(cluster):
     assert cluster.query("SELECT n, coupon FROM payments WHERE fee > 2") == [(None, "A")]
-    assert "NULL instead: 1. First: N is a BIGINT column" in cluster.warnings[0]
-    with pytest.raises(SqlError, match="cannot be read: N is a BIGINT column"):
+    assert "NULL instead: 1. First: partition 0, offset " in cluster.warnings[0]
+    assert ": N is a BIGINT column" in cluster.warnings[0]
+    with pytest.raises(SqlError, match=r"cannot be read: partition 0, offset \d+: N is a BIGINT column"):
         cluster.query("SELECT SUM(n) FROM payments", is_strict=True)
 
 

@@ -69,7 +69,9 @@ def value_decoder(source: Source, used: Collection[str], formats: Formats) -> Va
     if spec.name == "AVRO":
         # A query that only counts must still skip unreadable records.
         indexes = [index for index, column in enumerate(values) if column.name in used] or [0]
-        reader = RegisteredColumns(formats, spec, values, source.topic, indexes, is_key=False, on_misfit=lambda _: None, checks_unused=True)
+        reader = RegisteredColumns(
+            formats, spec, values, source.topic, indexes, is_key=False, on_misfit=lambda *_: None, checks_unused=True
+        )
         return ValueDecoder([values[index].name for index in indexes], reader.decode_regular)
     return None
 

@@ -55,6 +55,7 @@ class Bounds:
     conditions: Sequence[Expression] = ()
     alias: str = ""
     has_text_times: bool = False
+    functions: Functions | None = None
 
 
 def bounds_of(conditions: Sequence[Expression], alias: str, functions: Functions, *, has_text_times: bool) -> Bounds:
@@ -71,7 +72,7 @@ def bounds_of(conditions: Sequence[Expression], alias: str, functions: Functions
                 tests.append(compile_predicate(condition, scope, lambda *_: None))
     has_partition = (lambda index: all(test((index,)) for test in tests)) if tests else None
     offsets, timestamps = (_span_of(conditions, ColumnRef(name, alias), scope) for name in ("ROWOFFSET", "ROWTIME"))
-    return Bounds(has_partition, offsets, timestamps, conditions, alias, has_text_times)
+    return Bounds(has_partition, offsets, timestamps, conditions, alias, has_text_times, functions)
 
 
 def _span_of(conditions: Sequence[Expression], column: ColumnRef, scope: Scope) -> Span:

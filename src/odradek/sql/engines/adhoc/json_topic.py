@@ -59,7 +59,7 @@ class JsonTopic:
         scan: Callable[[], Iterable[Sequence[bytes | None]]] | None,
         reserved: Sequence[str],
         run: Run,
-        on_misfit: Callable[[str], None],
+        on_misfit: Callable[[int, str], None],
         *,
         is_standard: bool = False,
         decimal_headers: Sequence[Any] = (),
@@ -176,8 +176,8 @@ class JsonTopic:
         return decode
 
     def _report(self, misfits: dict[int, str], keys: list[str]) -> None:
-        for _, detail in sorted(misfits.items()):
-            self._on_misfit(detail)
+        for number, detail in misfits.items():
+            self._on_misfit(number, detail)
         for what, path, found in (("Records of", "name", keys), ("Nested objects in", "object.name", self._nested_keys)):
             for key in filter(None, found):
                 hint = f"Select them by name, or with EXTRACTJSONFIELD(ROWVALUE, '$.{path}')."

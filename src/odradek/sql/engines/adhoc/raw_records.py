@@ -16,6 +16,7 @@ from odradek.client.consumer.core.fetched_part import ConsumerRecord, FetchedPar
 from odradek.client.consumer.partition_reader import ReadBatches
 from odradek.records.batch import iterate_batches
 from odradek.records.header import batch_size_at
+from odradek.records.record import Header
 from odradek.records.visibility import Visibility
 from odradek.services.upstream.source_topics import record_lists
 from odradek.sql.engines.adhoc.conditions import Span
@@ -103,6 +104,13 @@ def raw_batch(records: Sequence[ConsumerRecord]) -> pa.RecordBatch:
 
     rows = [(one.partition, one.offset, one.timestamp_ms, one.key, one.value, headers(one)) for one in records]
     return pa.RecordBatch.from_struct_array(pa.array(rows, pa.struct(RAW_SCHEMA)))
+
+
+def consumer_records(topic: str, records: pa.RecordBatch) -> list[ConsumerRecord]:
+    """For a batch with `RAW_SCHEMA`."""
+    columns = [records["partition"], records["offset"], records["timestamp"].cast(pa.int64()), records["key"], records["value"]]
+    headers = [[Header(*header.values()) for header in row or ()] for row in records["headers"].to_pylist()]
+    return [ConsumerRecord(topic, *fields) for fields in zip(*(column.to_pylist() for column in columns), headers, strict=True)]
 
 
 def byte_strings(data: pa.Array) -> list[bytes | None]:

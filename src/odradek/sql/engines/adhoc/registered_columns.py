@@ -30,7 +30,7 @@ _PREFIX_BYTES: Final = 5
 
 @final
 class RegisteredColumns:
-    """A record that cannot be read has NULL in all columns, and `on_misfit` receives the reason."""
+    """A record that cannot be read has NULL in all columns, and `on_misfit` receives its row number and the reason."""
 
     def __init__(
         self,
@@ -41,7 +41,7 @@ class RegisteredColumns:
         indexes: Sequence[int],
         *,
         is_key: bool,
-        on_misfit: Callable[[str], None],
+        on_misfit: Callable[[int, str], None],
         checks_unused: bool = False,
     ) -> None:
         self._checks_unused = checks_unused
@@ -58,13 +58,13 @@ class RegisteredColumns:
     def decode(self, records: pa.RecordBatch) -> list[pa.Array]:
         data, headers = records[self._part], records["headers"]
         if has_header(records, self._header):
-            return self._one_by_one(data, [[Header(*one.values()) for one in row] for row in headers.to_pylist()])
+            return self._one_by_one(range(len(data)), data, [[Header(*one.values()) for one in row] for row in headers.to_pylist()])
         groups = list(self._in_bulk(data))
         is_left = np.ones(len(data), bool)
         for rows, _ in groups:
             is_left[rows] = False
         if len(left := np.flatnonzero(is_left)):
-            groups.append((left, self._one_by_one(data.take(left), [()] * len(left))))
+            groups.append((left, self._one_by_one(left.tolist(), data.take(left), [()] * len(left))))
         return _in_row_order(groups)
 
     def decode_regular(self, data: pa.Array) -> list[pa.Array] | None:
@@ -97,15 +97,15 @@ class RegisteredColumns:
         resolve = RegisteredFormat(self._registry, *self._format).resolver(self._row)
         return column_reader(schema, self._registry.referenced(schema), self._row, self._used, resolve, checks_unused=self._checks_unused)
 
-    def _one_by_one(self, data: pa.Array, headers: Sequence[Sequence[Header]]) -> list[pa.Array]:
-        rows = list(map(self._one, byte_strings(data), headers))
+    def _one_by_one(self, numbers: Sequence[int], data: pa.Array, headers: Sequence[Sequence[Header]]) -> list[pa.Array]:
+        rows = list(map(self._one, numbers, byte_strings(data), headers))
         return [storage.array([None if row is None else row[index] for row in rows]) for index, storage in self._storages.items()]
 
-    def _one(self, data: bytes | None, headers: Sequence[Header]) -> Row | None:
+    def _one(self, number: int, data: bytes | None, headers: Sequence[Header]) -> Row | None:
         try:
             return None if data is None else self._read(data, headers)
         except FormatError as error:
-            self._on_misfit(error.message)
+            self._on_misfit(number, error.message)
             return None
 
 

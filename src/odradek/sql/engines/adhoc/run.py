@@ -90,12 +90,13 @@ class Run:
         message = f"{purpose} needs more than the {self.memory_bytes / (1 << 20):g} MiB of memory that a query may use."
         return LimitExceeded(message, hint=f"{hint} The limit is ksql.query.adhoc.max.bytes.")
 
-    def report_unreadable(self, source: str, what: str, detail: str, hint: str = "") -> None:
-        """Like `report`, but a strict query raises SqlError."""
+    def report_unreadable(self, source: str, what: str, detail: str, hint: str = "", *, remedy: str = "") -> None:
+        """Like `report`, but a strict query raises SqlError. Its error also has `remedy`."""
         message = f"A record of {source} cannot be read: {detail[:_DETAIL_LENGTH_MAX].rstrip('.')}."
         if self._is_strict:
             raise SqlError(message, hint="With ksql.query.adhoc.strict=false, the query continues with a warning.")
-        self.check_fault(f"{message} {hint or 'Correct the record or the declaration.'}")
+        advice = f"{hint} {remedy}".strip() or "Correct the record or the declaration."
+        self.check_fault(f"{message} {advice}")
         self.report(what, detail, hint)
 
     def check_fault(self, text: str) -> None:

@@ -1,6 +1,7 @@
 """A topic that no statement has declared. Its columns come from the schema registry or from a sample of its records.
 
-Every record is a row, whatever its content, so COUNT(*) does not depend on the columns that a query reads. What cannot be decoded is NULL.
+Only the columns that a query uses are decoded. A record that does not fit them is a *misfit*. The scan omits it if `omissions` allows that.
+Otherwise the standard dialect fails, and ksqlDB's has NULL and a warning.
 """
 
 from __future__ import annotations
@@ -8,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
+from itertools import count
 from typing import Final, NamedTuple, final
 
 import pyarrow as pa
@@ -18,21 +20,24 @@ from odradek.serde.frame import find_frame
 from odradek.sql.engines.adhoc.cached_scan import CachedScan, Decoding
 from odradek.sql.engines.adhoc.conditions import Bounds, Span
 from odradek.sql.engines.adhoc.json_topic import JsonTopic, json_objects
-from odradek.sql.engines.adhoc.raw_records import byte_strings, raw_batches_within
+from odradek.sql.engines.adhoc.omissions import Omissions
+from odradek.sql.engines.adhoc.raw_records import byte_strings, consumer_records, raw_batch, raw_batches_within
 from odradek.sql.engines.adhoc.registered_columns import RegisteredColumns
 from odradek.sql.engines.adhoc.run import Run
 from odradek.sql.engines.adhoc.schema_lookups import SchemaLookups, fingerprint
+from odradek.sql.engines.adhoc.skipped_records import SkippedRecord
 from odradek.sql.engines.adhoc.sources import ColumnBatch, Scan
 from odradek.sql.engines.adhoc.topics import Topics, offset_count
 from odradek.sql.engines.duck.storage import storage_of
 from odradek.sql.errors import SqlError
 from odradek.sql.language.binder.names import unique_names
 from odradek.sql.language.catalog.model import Source
+from odradek.sql.language.catalog.skips import Skips, SkipSubject
 from odradek.sql.language.formats.codecs import Formats
 from odradek.sql.language.formats.registered_formats import FORMAT_NAMES, AnonymousSchema, subject_of
 from odradek.sql.language.formats.spec import FormatSpec, format_spec
 from odradek.sql.language.types.schema import Column, Schema
-from odradek.sql.language.types.sql_types import BIGINT, BYTES, HEADERS_TYPE, INTEGER, STRING
+from odradek.sql.language.types.sql_types import BIGINT, BYTES, HEADERS_TYPE, INTEGER, STRING, Row
 from odradek.values.decimal_header import DECIMALS_HEADER, parse_headers
 from odradek.values.inference import integer_format
 
@@ -58,12 +63,21 @@ class _Part(NamedTuple):
     spec: FormatSpec = FormatSpec("KAFKA")
 
 
+class _Misfit(NamedTuple):
+    number: int
+    record: ConsumerRecord
+    reason: str
+
+
 @final
 class TopicSource:
     is_declared = False
 
-    def __init__(self, topic: str, topics: Topics, formats: Formats, run: Run) -> None:
+    def __init__(self, topic: str, topics: Topics, formats: Formats, run: Run, skips: Skips | None = None) -> None:
         self._topic = topic
+        self._skips = skips or Skips()
+        # By row number, the reasons that the decoders have reported for the current batch.
+        self._misfits: dict[int, str] = {}
         self._topics = topics
         self._lookups = SchemaLookups(formats)
         self._formats = self._lookups.formats
@@ -150,19 +164,76 @@ class TopicSource:
     def scan(self, used: Sequence[int], bounds: Bounds) -> Scan:
         ranges = self._topics.ranges(self._topic, bounds)
         label = f"scan topic {self._topic} as {(self._value or self._raw_value).format}: {self._topics.describe(self._topic, ranges)}"
-        return Scan(label, CachedScan(self._topics, ranges, bounds.timestamps, self._decoding(used), self._run).batches)
+        return Scan(label, CachedScan(self._topics, ranges, bounds.timestamps, self._decoding(used, bounds), self._run).batches)
 
-    def _decoding(self, used: Sequence[int]) -> Decoding:
-        decoders: list[Decoder] = []
-        definitions: list[Hashable] = []
-        marker: Hashable = "records"
+    def skipped_records(self, bounds: Bounds) -> Iterator[list[SkippedRecord]]:
+        """Yield the misfits of the columns that `*` selects."""
+        ranges, omissions = self._topics.ranges(self._topic, bounds), self._omissions(bounds)
+        decoders = self._decoders([index for index, column in enumerate(self.columns) if column.name not in self.hidden])
+        self._run.offsets_total += offset_count(ranges)
+        for read in self._topics.fetches(ranges):
+            for records in raw_batches_within(read, bounds.timestamps):
+                _, misfits = self._decode(decoders, records)
+                yield [SkippedRecord(record, reason, omissions.is_accepted(record)) for _, record, reason in misfits]
+
+    def _omissions(self, bounds: Bounds) -> Omissions:
+        subject, topic_id = SkipSubject("TOPIC", self._topic, self._topic), self._topics.short_id(self._topic)
+        return Omissions(subject, self._skips, topic_id, self._run, bounds, self.columns, self._open_part)
+
+    def _open_part(self, names: Sequence[str]) -> Callable[[ConsumerRecord], Row | None]:
+        used = [index for index, column in enumerate(self.columns) if column.name in names]
+        decoders, columns = self._decoders(used), [self.columns[index] for index in used]
+
+        def read(record: ConsumerRecord) -> Row | None:
+            arrays, misfits = self._decode(decoders, raw_batch([record]))
+            values = {column.name: storage_of(column.type).values(array)[0] for column, array in zip(columns, arrays, strict=True)}
+            return None if misfits else tuple([values[name] for name in names])
+
+        return read
+
+    def _decode(self, decoders: Sequence[Decoder], records: pa.RecordBatch) -> tuple[list[pa.Array], list[_Misfit]]:
+        self._misfits.clear()
+        arrays = [array for decode in decoders for array in decode(records)]
+        numbers = sorted(self._misfits)
+        found = consumer_records(self._topic, records.take(numbers)) if numbers else []
+        return arrays, [_Misfit(number, record, self._misfits[number]) for number, record in zip(numbers, found, strict=True)]
+
+    def _decode_records(
+        self, decoders: Sequence[Decoder], omissions: Omissions, read: ReadBatches, timestamps: Span
+    ) -> Iterator[ColumnBatch]:
+        what = f"Records of {self._topic} that do not fit the inferred schema and have NULL instead"
+        for records in raw_batches_within(read, timestamps):
+            arrays, misfits = self._decode(decoders, records)
+            omitted = set()
+            for number, record, reason in misfits:
+                if omissions.allows(record):
+                    omitted.add(number)
+                else:
+                    omissions.report(record, what, reason, _MISFIT_HINT)
+            if omitted:
+                is_kept = pa.array([number not in omitted for number in range(len(records))])
+                arrays = [array.filter(is_kept) for array in arrays]
+            yield ColumnBatch(len(records) - len(omitted), arrays)
+
+    def _used_parts(self, used: Sequence[int]) -> Iterator[tuple[_Part, list[int]]]:
+        """Yield the parts that have some of these columns, each with its own indexes of them."""
         start = 0
         for part in filter(None, (self._key, self._value, self._raw_value)):
-            indexes = [index - start for index in used if start <= index < start + len(part.columns)]
+            if indexes := [index - start for index in used if start <= index < start + len(part.columns)]:
+                yield part, indexes
             start += len(part.columns)
-            if not indexes:
-                continue
-            decoders.append(part.decoder(indexes))
+
+    def _used_metadata(self, used: Sequence[int]) -> list[Column]:
+        return [self.columns[index] for index in used if index >= len(self.columns) - len(_METADATA)]
+
+    def _decoders(self, used: Sequence[int]) -> list[Decoder]:
+        of_parts = [part.decoder(indexes) for part, indexes in self._used_parts(used)]
+        return of_parts + [_METADATA[column] for column in self._used_metadata(used)]
+
+    def _decoding(self, used: Sequence[int], bounds: Bounds) -> Decoding:
+        definitions: list[Hashable] = []
+        marker: Hashable = "records"
+        for part, indexes in self._used_parts(used):
             if self._json is not None and part is self._value:
                 definitions += self._json.definitions(indexes)
                 if len(indexes) == len(part.columns):
@@ -171,15 +242,12 @@ class TopicSource:
             else:
                 whole = fingerprint(part is self._key, part.format, part.spec, part.columns, self._formats.truncates)
                 definitions += [(whole, index) for index in indexes]
-        metadata = [self.columns[index] for index in used if index >= start]
-        decoders += [_METADATA[column] for column in metadata]
-        definitions += [column.name for column in metadata]
-        return Decoding(decode=partial(_decode_records, decoders), columns=definitions, marker=marker, lookups=self._lookups)
+        definitions += [column.name for column in self._used_metadata(used)]
+        decode = partial(self._decode_records, self._decoders(used), self._omissions(bounds))
+        return Decoding(decode=decode, columns=definitions, marker=marker, lookups=self._lookups)
 
-    def _on_misfit(self, detail: str) -> None:
-        self._run.report_unreadable(
-            self._topic, f"Records of {self._topic} that do not fit the inferred schema and have NULL instead", detail, _MISFIT_HINT
-        )
+    def _on_misfit(self, number: int, reason: str) -> None:
+        self._misfits.setdefault(number, reason)
 
     def _registered(self, sample: Sequence[ConsumerRecord], *, is_key: bool) -> _Part | None:
         """Use the topic's subject, or else the newest schema id in the sample, if the records are in the registry's wire format."""
@@ -217,14 +285,14 @@ class TopicSource:
             return None
         column, size = Column("ROWKEY", BIGINT if name == "long" else INTEGER), len(sample[0])
 
-        def number(data: bytes | None) -> int | None:
+        def number(row: int, data: bytes | None) -> int | None:
             if data is not None and len(data) != size:
-                self._on_misfit(f"ROWKEY has {len(data)} bytes, but a Java {name} has {size}")
+                self._on_misfit(row, f"ROWKEY has {len(data)} bytes, but a Java {name} has {size}")
                 return None
             return None if data is None else int.from_bytes(data, signed=True)
 
         storage = storage_of(column.type)
-        return _Part("KAFKA", [column], lambda _: lambda records: [storage.array(list(map(number, byte_strings(records["key"]))))])
+        return _Part("KAFKA", [column], lambda _: lambda records: [storage.array(list(map(number, count(), byte_strings(records["key"]))))])
 
     def _raw(self, name: str, sample: Sequence[bytes]) -> _Part:
         """Return one column with the whole key or value, as a STRING if most of the sample is text."""
@@ -232,25 +300,20 @@ class TopicSource:
         if 2 * sum(map(_is_text, sample)) < len(sample):
             return _Part("bytes", [Column(name, BYTES)], lambda _: lambda records: [records[part]])
 
-        def text(data: bytes | None) -> str | None:
+        def text(row: int, data: bytes | None) -> str | None:
             try:
                 return None if data is None else data.decode()
             except UnicodeDecodeError:
-                self._on_misfit(f"{name} is not valid UTF-8")
+                self._on_misfit(row, f"{name} is not valid UTF-8")
                 return None
 
         def decode(records: pa.RecordBatch) -> list[pa.Array]:
             try:
                 return [records[part].cast(pa.string())]
             except pa.ArrowInvalid:
-                return [pa.array(map(text, byte_strings(records[part])), pa.string())]
+                return [pa.array(map(text, count(), byte_strings(records[part])), pa.string())]
 
         return _Part("text", [Column(name, STRING)], lambda _: decode)
-
-
-def _decode_records(decoders: Sequence[Decoder], read: ReadBatches, timestamps: Span) -> Iterator[ColumnBatch]:
-    for records in raw_batches_within(read, timestamps):
-        yield ColumnBatch(len(records), [array for decode in decoders for array in decode(records)])
 
 
 def _is_text(data: bytes) -> bool:

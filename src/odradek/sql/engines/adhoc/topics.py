@@ -33,6 +33,7 @@ from odradek.sql.engines.adhoc.raw_records import records_of, values_of
 from odradek.sql.engines.adhoc.run import Run
 from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.model import Source
+from odradek.sql.language.catalog.skips import short_topic_id
 
 Ranges: TypeAlias = Mapping[TopicPartition, OffsetRange]
 
@@ -59,6 +60,7 @@ class Topics:
         self._run = run
         self._ranges: dict[str, Ranges] = {}
         self._log_states: dict[str, LogStates] = {}
+        self._ids: dict[str, str] = {}
 
     def names(self) -> list[str]:
         return sorted(self._bridge.call(self._admin.describe_topics(None)).topics)
@@ -98,6 +100,10 @@ class Topics:
         """Call this after `ranges`."""
         return self._bridge.call(self._log_states[partition.topic].state(partition))
 
+    def short_id(self, topic: str) -> str:
+        """Call this after `ranges`."""
+        return self._ids[topic]
+
     def partition_count(self, topic: str) -> int:
         return len(self._ranges[topic])
 
@@ -121,6 +127,7 @@ class Topics:
         if described.error_code:
             raise SqlError(f"The topic '{topic}' cannot be read: {ErrorCode(described.error_code).name}.")
         self._log_states[topic] = LogStates(self._admin.requester, described)
+        self._ids[topic] = short_topic_id(described.topic_id.hex())
         partitions = [TopicPartition(topic, index) for index in sorted(described.partitions)]
         starts = await self._listed(EARLIEST_TIMESTAMP, partitions)
         ends = await PartitionReader(self._admin.requester, TIMEOUT_S).ends(partitions)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final, NamedTuple, final
 
 from odradek.client import ConsumerRecord
+from odradek.sql.engines.adhoc.omissions import Omissions
 from odradek.sql.engines.adhoc.run import Run
 from odradek.sql.engines.adhoc.topics import location
 
@@ -16,10 +17,11 @@ class Unreadable(NamedTuple):
 
     detail: str
     record_count: int
+    remedy: str = ""
 
     def report(self, table: str, run: Run) -> None:
         what = f"Records of {table} that cannot be read and were skipped"
-        run.report_unreadable(table, what, self.detail)
+        run.report_unreadable(table, what, self.detail, remedy=self.remedy)
         if self.record_count > 1:
             run.report(what, self.detail, count=self.record_count - 1)
 
@@ -28,22 +30,25 @@ class Unreadable(NamedTuple):
 class UnreadableRecords:
     """Without `run`, nothing is reported. The caller then passes `remaining` to each reader."""
 
-    def __init__(self, table: str, run: Run | None) -> None:
+    def __init__(self, table: str, run: Run | None, omissions: Omissions | None = None) -> None:
         self.count = 0
+        self._omissions = omissions
         self._table = table
         self._run = run
-        # Where the last unreadable record of each key is, with the reason.
-        self._deferred: dict[bytes | None, str] = {}
+        # The last unreadable record of each key.
+        self._deferred: dict[bytes | None, Unreadable] = {}
         self._others: Unreadable | None = None
 
     def add(self, record: ConsumerRecord, reason: str) -> None:
+        if self._omissions is not None and self._omissions.allows(record):
+            return
         self.count += 1
-        detail = f"{location(record)}: {reason}"
+        found = Unreadable(f"{location(record)}: {reason}", 1, "" if self._omissions is None else self._omissions.remedy(record))
         may_defer = self._run is None or self._run.rejects_faults
         if may_defer and record.key is not None and len(self._deferred) < _DEFERRED_KEYS_MAX:
-            self._deferred[record.key] = detail
+            self._deferred[record.key] = found
         else:
-            self._report(detail)
+            self._report(found)
 
     def replace(self, readable: ConsumerRecord) -> None:
         self._deferred.pop(readable.key, None)
@@ -59,16 +64,16 @@ class UnreadableRecords:
         if not self._deferred:
             return self._others
         other_count = 0 if self._others is None else self._others.record_count
-        return Unreadable(next(iter(self._deferred.values())), len(self._deferred) + other_count)
+        return next(iter(self._deferred.values()))._replace(record_count=len(self._deferred) + other_count)
 
     def finish(self) -> None:
-        for detail in self._deferred.values():
-            self._report(detail)
+        for found in self._deferred.values():
+            self._report(found)
 
-    def _report(self, detail: str) -> None:
+    def _report(self, found: Unreadable) -> None:
         if self._run is not None:
-            Unreadable(detail, 1).report(self._table, self._run)
+            found.report(self._table, self._run)
         elif self._others is None:
-            self._others = Unreadable(detail, 1)
+            self._others = found
         else:
             self._others = self._others._replace(record_count=self._others.record_count + 1)

@@ -21,8 +21,6 @@ from odradek.changes.envelopes import DELETE, ROW_OPERATIONS, SCHEMAS_CACHED, fi
 from odradek.changes.order import POSITION_MAX, Stamp, log_position
 from odradek.changes.reader import ROUTED_KEY, ChangeReader, table_version
 from odradek.changes.versions import TableVersion
-from odradek.client import ConsumerRecord
-from odradek.records.record import Header
 from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.avro_parsing import parse_avro
 from odradek.serde.errors import SerdeError
@@ -57,13 +55,6 @@ class _Decoder(NamedTuple):
     columns: dict[str, tuple[str, ConvertArray]]
     version: TableVersion
     tombstone_version: TableVersion
-
-
-def consumer_records(topic: str, records: pa.RecordBatch) -> list[ConsumerRecord]:
-    """For a batch with `RAW_SCHEMA`."""
-    columns = [records["partition"], records["offset"], records["timestamp"].cast(pa.int64()), records["key"], records["value"]]
-    headers = [[Header(*header.values()) for header in row or ()] for row in records["headers"].to_pylist()]
-    return [ConsumerRecord(topic, *fields) for fields in zip(*(column.to_pylist() for column in columns), headers, strict=True)]
 
 
 @final

@@ -15,13 +15,14 @@ import pyarrow.compute as pc
 from odradek.changes.versions import Versions
 from odradek.client import ConsumerRecord
 from odradek.sql.engines.adhoc.avro_cursor import Numbers
+from odradek.sql.engines.adhoc.raw_records import consumer_records
 from odradek.sql.engines.adhoc.run import picker
 from odradek.sql.engines.adhoc.topics import location
 from odradek.sql.engines.adhoc.unreadable_records import UnreadableRecords
 from odradek.sql.engines.columnar.arrays import arrow_of, concatenated, flags_of, numbers_of
 from odradek.sql.engines.columnar.block_rows import KEY, SortedKeys
 from odradek.sql.engines.columnar.blocks import TIMESTAMP, Block, Store, key_order, latest_of_each_key, new_blocks
-from odradek.sql.engines.columnar.bulk_events import BulkEvents, consumer_records
+from odradek.sql.engines.columnar.bulk_events import BulkEvents
 from odradek.sql.engines.columnar.column_copy import UnstorableValue
 from odradek.sql.engines.columnar.index_upkeep import IndexUpkeep
 from odradek.sql.engines.columnar.merging import merged

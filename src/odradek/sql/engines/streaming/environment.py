@@ -30,6 +30,8 @@ FOLLOWS_INPUT_TYPES: Final = "plan/follows-input-types"
 MOVES_VIEW: Final = "plan/moves-view"
 # Set for a declaration that a server of an earlier release could not parse, or would read differently.
 HAS_NEW_FORMAT: Final = "plan/has-new-format"
+# Set for a statement that decides about unreadable records.
+HAS_SKIPS: Final = "plan/has-skips"
 
 Offsets: TypeAlias = Mapping[TopicPartition, Sequence[int]]
 
@@ -68,6 +70,8 @@ class Environment:
     # Returns the ids of these topics and of the command topic, as far as they exist and have one.
     topic_ids: Callable[[Collection[str]], dict[str, str]] = lambda names: {}
     topic_histories: Callable[[Collection[str]], dict[str, TopicHistory]] = lambda names: {}
+    # Returns the end offsets of a topic by partition.
+    end_offsets: Callable[[str], Mapping[int, int]] = lambda name: {}
     # Returns the last records of each partition of a topic. This is None without a cluster.
     newest_records: Callable[[str], Sequence[ConsumerRecord]] | None = None
     # The plan that the statement's view already has, if that is not among its facts.
@@ -109,6 +113,7 @@ class Facts:
         # The records are not recorded, so only a plan that is stored may depend on them.
         self.newest_records = env.newest_records
         self.newest_keys = env.newest_keys
+        self.end_offsets = env.end_offsets
         self.view_health = cache(env.view_health)
         self.replanned = env.replanned
         self.is_replay = recorded is not None

@@ -13,6 +13,12 @@ RowErrorHandler: TypeAlias = Callable[[str, BaseException | None, Row | None], N
 _MAX_CAUSES = 8
 
 
+class RecordPosition(NamedTuple):
+    topic: str
+    partition: int
+    offset: int
+
+
 class ProcessingFailure(NamedTuple):
     """`data` is the key or value that could not be deserialized, and `row` the row that an expression failed on."""
 
@@ -27,6 +33,8 @@ class ProcessingFailure(NamedTuple):
     # The record was processed, but the result is probably not the intended one.
     is_warning: bool = False
     sqlstate: str | None = None
+    # Set for an input record that was skipped as a whole. SKIP UNREADABLE RECORDS can accept that.
+    record: RecordPosition | None = None
 
 
 def causes_of(error: BaseException | None) -> tuple[str, ...]:

@@ -30,7 +30,7 @@ CREATE_AS_PROPERTIES: Final = frozenset(
     | {f"{part}_{name}" for part in ("KEY", "VALUE") for name in ("FORMAT", *_FORMAT_PROPERTIES)}
 )
 CREATE_PROPERTIES: Final = CREATE_AS_PROPERTIES | {
-    *("WINDOW_TYPE", "WINDOW_SIZE", "SOURCED_BY_CONNECTOR", "PARTITIONER", "ENVELOPE", "WRAP_SINGLE_KEY")
+    *("WINDOW_TYPE", "WINDOW_SIZE", "SOURCED_BY_CONNECTOR", "PARTITIONER", "ENVELOPE", "WRAP_SINGLE_KEY", "ON_ERROR")
 }
 VIEW_PROPERTIES: Final = frozenset(
     {"KAFKA_TOPIC", "PARTITIONS", "REPLICAS", "FORMAT", "KEY_FORMAT", "VALUE_FORMAT", "RETENTION", "FORCE"}
@@ -150,6 +150,10 @@ class WithClause:
         if "PRELOAD" in self and kind != "TABLE":
             raise self.error("PRELOAD", "PRELOAD applies only to a table.")
         return self.choice("PRELOAD", ("TRUE", "FALSE")) == "TRUE"
+
+    def skips_errors(self) -> bool | None:
+        choice = self.choice("ON_ERROR", ("SKIP", "FAIL"))
+        return None if choice is None else choice == "SKIP"
 
     def window(self) -> WindowInfo | None:
         kind, size = self.choice("WINDOW_TYPE", ("TUMBLING", "HOPPING", "SESSION")), self.text("WINDOW_SIZE")

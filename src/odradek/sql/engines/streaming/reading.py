@@ -9,7 +9,7 @@ from typing import Any
 from odradek.sql.engines.streaming.environment import is_true
 from odradek.sql.engines.streaming.flow import Assembly, Flow, StreamFlow, TableFlow, tuple_text
 from odradek.sql.engines.streaming.preloading import preloaded_tables
-from odradek.sql.engines.streaming.processing_log import ProcessingFailure, causes_of
+from odradek.sql.engines.streaming.processing_log import ProcessingFailure, RecordPosition, causes_of
 from odradek.sql.engines.streaming.serdes import FormatSerde, WarningKeySerde, key_serde
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.catalog.plan import Derived, Read, Shape
@@ -92,11 +92,9 @@ class Sources:
             except ValueError as error:
                 if last_failed.get(record.partition) != record.offset:
                     last_failed[record.partition] = record.offset
-                    log(
-                        ProcessingFailure(
-                            "record", "Failed to extract timestamp from row", causes_of(error), source.topic, step=step_id, row=row
-                        )
-                    )
+                    message = "Failed to extract timestamp from row"
+                    position = RecordPosition(source.topic, record.partition or 0, record.offset or 0)
+                    log(ProcessingFailure("record", message, causes_of(error), source.topic, step=step_id, row=row, record=position))
                 if must_fail:
                     raise ValueError(f"Fatal user code error in TimestampExtractor callback for record: {error}") from error
                 return -1

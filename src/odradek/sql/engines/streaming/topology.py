@@ -10,7 +10,7 @@ from typing import Any, Literal
 from odradek.sql.engines.streaming.environment import Environment, is_true
 from odradek.sql.engines.streaming.flow import Assembly, Flow, StreamFlow, TableFlow, picker
 from odradek.sql.engines.streaming.operators import RowFunction
-from odradek.sql.engines.streaming.processing_log import ProcessingFailure, causes_of
+from odradek.sql.engines.streaming.processing_log import ProcessingFailure, RecordPosition, causes_of
 from odradek.sql.engines.streaming.realignment import Realignment
 from odradek.sql.engines.streaming.republishing import republished
 from odradek.sql.engines.streaming.serdes import FormatSerde, key_serde
@@ -181,7 +181,8 @@ def _deserialization_handler(
             f"Failed to deserialize {'key' if is_key else 'value'} from topic: {record.topic}",
             record.key if is_key else record.value,
         )
-        log(ProcessingFailure("deserialization", message, causes_of(error.__cause__), record.topic, data, is_key, error.operator))
+        failure = ProcessingFailure("deserialization", message, causes_of(error.__cause__), record.topic, data, is_key, error.operator)
+        log(failure._replace(record=RecordPosition(record.topic, record.partition, record.offset)))
         return "fail" if must_fail else "continue"
 
     return handle

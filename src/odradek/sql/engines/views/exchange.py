@@ -16,6 +16,7 @@ from odradek.changes.commits.fence import FenceService
 from odradek.records.record import Header
 from odradek.sql.engines.streaming.environment import Environment
 from odradek.sql.engines.streaming.processing_log import ProcessingFailure
+from odradek.sql.engines.unread_spans import SkipControl
 from odradek.sql.engines.views.doubts import DOUBT, OutputControl
 from odradek.sql.engines.views.encoding import Change, consolidator, key_getter, pack
 from odradek.sql.engines.views.large_entries import pieces_of
@@ -46,6 +47,7 @@ class View:
     limits: RecordLimits = field(default_factory=RecordLimits)
     fences: FenceService = field(default_factory=FenceService)
     output: OutputControl = field(default_factory=OutputControl)
+    skips: SkipControl = field(default_factory=SkipControl)
     decoding: Decoding = field(default_factory=Decoding)
     # By topic, a time at which its table had the declared key. Earlier changes of the key were reverted.
     key_uses_ms: dict[str, int] = field(default_factory=dict)

@@ -12,6 +12,7 @@ from odradek.changes.differences import Cause, Difference, most_serious
 from odradek.services.core import completeness
 from odradek.services.core.offset_values import value_name
 from odradek.sql.engines.streaming.processing_log import ProcessingFailure, row_error_handler
+from odradek.sql.engines.unread_spans import SPAN_PREFIX, UNREADABLE_RECORDS, spanned_count
 from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.language.expressions.text_order import NumericTextWarning
 from odradek.sql.language.formats.key_checks import AMBIGUOUS_KEYS
@@ -22,6 +23,7 @@ from odradek.streams.context import TaskContext
 from odradek.streams.runtime.positions.offset_metadata import RESET, SKIPPED, decode_offset_metadata
 
 FAILED: Final = "view:failed"
+# The unreadable records that have no span: those of a view or a Debezium table, and those that release 0.7 or earlier has counted.
 UNREADABLE: Final = "view:unreadable"
 UNWRITABLE: Final = "view:unwritable"
 OVERSIZED: Final = "view:oversized"
@@ -67,7 +69,7 @@ _RECOVERS: Final = "Correct or delete the rows that cause this, and the view rec
 _REMEDIES: Final = {
     FAILED: _RECOVERS,
     UNREADABLE: f"The view recovers when up to {_UNREADABLE_KEYS_MAX} keys of a table's partition are written again. "
-    "Otherwise correct the source or its declaration, and run CREATE OR REPLACE, which also infers an undeclared topic's types again.",
+    "Otherwise run CREATE OR REPLACE, which reads the records again, or give a stream or table ON_ERROR = 'SKIP'.",
     OVERSIZED: f"{_RECOVERS} If you raise max.message.bytes instead, create the view again.",
     OVERSIZED_IN_WINDOW: _RECOVERS,
     OVER_LIMIT: _RECOVERS,
@@ -78,7 +80,7 @@ _SEE_LOG: Final = "The processing log has the details."
 _RECREATE: Final = "Drop the view and create it again."
 _TEXTS: Final = {
     FAILED: ("Expressions that failed and became NULL", _SEE_LOG),
-    UNREADABLE: ("Records that cannot be read and were skipped", _SEE_LOG),
+    UNREADABLE: (UNREADABLE_RECORDS, _SEE_LOG),
     UNWRITABLE: ("Changes that cannot be serialized and are missing from the view's topic", _SEE_LOG),
     OVERSIZED: ("Rows that are too large for a record and are missing from the view", _SEE_LOG),
     OVERSIZED_IN_WINDOW: ("Rows that are too large for a window and are missing from its results", "EXPLAIN shows the limit."),
@@ -96,7 +98,7 @@ _TEXTS: Final = {
 def error_counts(values: Mapping[str, int], topics: Iterable[str]) -> dict[str, int]:
     """Select the counts that make the result of a view over these topics wrong."""
     names = _error_names(tuple(topics))
-    return {name: count for name, count in values.items() if name in names or name.startswith(_DIFFERENCE)}
+    return {name: count for name, count in values.items() if name in names or name.startswith((_DIFFERENCE, SPAN_PREFIX))}
 
 
 @lru_cache(maxsize=1_024)
@@ -114,7 +116,9 @@ def total_counts(metadata: Iterable[str]) -> Counter[str]:
 
 
 def warnings_of(counts: Counter[str]) -> list[str]:
-    """Return a view's warnings, given the counts of all its tasks."""
+    """Return a view's warnings, given the counts of all its tasks. A span counts even if it is not open."""
+    counts = counts.copy()
+    counts[UNREADABLE] += spanned_count(counts)
     found = [f"{what}: {counts[name]:,}. {hint}" for name, (what, hint) in _TEXTS.items() if counts[name] > 0]
     found += [name.removeprefix(_WAITING) for name in counts if name.startswith(_WAITING)]
     return found + _differences(counts)
@@ -186,12 +190,21 @@ def note_clocks(clocks_ms: Sequence[int], context: TaskContext) -> None:
         context.offset_metadata[_CLOCK_AHEAD] = int(max(clocks_ms) > context.now_ms() + _CLOCK_AHEAD_MS_MAX)
 
 
+def slowest_clock_ms(tasks: Iterable[Mapping[str, int]]) -> int:
+    """The time that NOW() has reached in all tasks."""
+    return min((values[_CLOCK] for values in tasks if _CLOCK in values), default=0)
+
+
 def committed_clock_ms(metadata: str) -> int:
     return decode_offset_metadata(metadata)[1].get(_CLOCK, 0)
 
 
+def key_digest(key: bytes) -> str:
+    return blake2b(key, digest_size=8).hexdigest()
+
+
 def _key_name(step_id: str, key: bytes) -> str:
-    return f"{_UNREADABLE_KEY}{step_id}:{blake2b(key, digest_size=8).hexdigest()}"
+    return f"{_UNREADABLE_KEY}{step_id}:{key_digest(key)}"
 
 
 class RowProblems:

@@ -14,14 +14,16 @@ from typing import TYPE_CHECKING, Final, final
 from odradek.changes.key_changes import new_key_of
 from odradek.sql.engines.adhoc.run import picker
 from odradek.sql.engines.streaming.environment import is_true
-from odradek.sql.engines.streaming.processing_log import ProcessingFailure, causes_of
+from odradek.sql.engines.streaming.processing_log import ProcessingFailure, RecordPosition, causes_of
+from odradek.sql.engines.unread_spans import SpanWriter
 from odradek.sql.engines.views.doubts import EventDoubts
 from odradek.sql.engines.views.encoding import Change, key_getter, pack
 from odradek.sql.engines.views.exchange import Exchange, View
 from odradek.sql.engines.views.key_change import KeyChanged
 from odradek.sql.engines.views.operators.change_table import VERSIONS_KEY
 from odradek.sql.engines.views.plan import ReadStep
-from odradek.sql.engines.views.problems import AMBIGUOUS_KEY, UNREADABLE, Problems
+from odradek.sql.engines.views.problems import AMBIGUOUS_KEY, UNREADABLE, Problems, key_digest
+from odradek.sql.engines.views.relevance import Relevance
 from odradek.sql.engines.views.source_starts import start_headers
 from odradek.sql.errors import FormatError
 from odradek.sql.language.catalog.model import Source
@@ -41,6 +43,8 @@ if TYPE_CHECKING:
 COLUMN_RECORDS_MIN: Final = 512
 _BATCH_ROWS: Final = 8_192
 _BATCH_BYTES: Final = 1 << 20
+# The clock of a compute task is at most this far behind that of a reader task.
+_CLOCK_LAG_MS: Final = 60_000
 
 
 class Reader:
@@ -56,6 +60,14 @@ class Reader:
         self._changes: list[Change] = []
         self._column_routes: list[ColumnRoute] = []
         self._row_count = self._size_bytes = 0
+        self._spans: SpanWriter | None = None
+        if (subject := step.source.skip_subject) is not None:
+            self._spans = SpanWriter(view.skips, node.context.offset_metadata, str(step.number), subject, node.context.partition)
+        self._spanned_keys = self._keys_in_spans()
+
+    @cached_property
+    def _relevance(self) -> Relevance:
+        return Relevance(self._view.plan, self._step, self._view.env.formats, self._view.env.functions)
 
     @cached_property
     def _read_row(self) -> Callable[[RawRecord], Row | None]:
@@ -145,17 +157,35 @@ class Reader:
         self._changes = []
 
     def _skip(self, record: RawRecord, error: FormatError) -> None:
-        self._problems.count(UNREADABLE, 1)
-        if not self._step.source.is_declared:
+        table_key = None if self._step.source.key is None else record.key
+        if self._spans is None:
+            self._problems.count(UNREADABLE, 1)
+            if table_key is not None:
+                self._problems.note_unreadable_key(table_key)
+            self._log_failure(record, error)
+            return
+        now_ms, digest = self._context.now_ms(), "" if table_key is None else key_digest(table_key)
+        expiry_ms = self._relevance.expiry_ms(record, now_ms - _CLOCK_LAG_MS)
+        is_fault = self._spans.add(record.offset, expiry_ms=expiry_ms, key=digest, clock_ms=now_ms - _CLOCK_LAG_MS)
+        if digest and is_fault:
+            self._spanned_keys = self._keys_in_spans()
+        if is_fault and not self._step.source.is_declared:
             self._problems.note_unreadable_offset(record.offset)
-        if self._step.source.key is not None and record.key is not None:
-            self._problems.note_unreadable_key(record.key)
-        self._log_failure(record, error)
+        self._log_failure(record, error, RecordPosition(record.topic, record.partition, record.offset), is_fault=is_fault)
 
-    def _log_failure(self, record: RawRecord, error: FormatError) -> None:
+    def _keys_in_spans(self) -> set[str]:
+        return set() if self._spans is None else {span.key for span in self._spans.spans() if span.key}
+
+    def _on_readable_key(self, key: bytes) -> None:
+        self._problems.on_readable_key(key)
+        if self._spanned_keys and self._spans is not None and (digest := key_digest(key)) in self._spanned_keys:
+            self._spanned_keys.remove(digest)
+            self._spans.remove_key(digest)
+
+    def _log_failure(self, record: RawRecord, error: FormatError, position: RecordPosition | None = None, *, is_fault: bool = True) -> None:
         message = f"Failed to read offset {record.offset} of {record.topic}-{record.partition}: {error.message}"
-        self._problems.log(ProcessingFailure("deserialization", message, causes_of(error), record.topic, record.value))
-        if is_true(self._view.env.settings.get("ksql.fail.on.deserialization.error")):
+        self._problems.log(ProcessingFailure("deserialization", message, causes_of(error), record.topic, record.value, record=position))
+        if is_fault and is_true(self._view.env.settings.get("ksql.fail.on.deserialization.error")):
             self._context.record = record
             raise error
 
@@ -193,7 +223,7 @@ class TableReader(Reader):
                     versions[pack(key_of(self._read_key(record.key, record.headers)))] = record.timestamp_ms, record.partition, b""
                 else:
                     versions[pack(key_of(row))] = record.timestamp_ms, record.partition, pack(row)
-                self._problems.on_readable_key(record.key)
+                self._on_readable_key(record.key)
             except FormatError as error:
                 self._skip(record, error)
 

@@ -10,6 +10,7 @@ from typing import Final
 from odradek.client import Header
 from odradek.sql.engines.adhoc.run import picker
 from odradek.sql.language.catalog.model import PSEUDO_NAMES, WINDOW_COLUMNS, Source, Upstream
+from odradek.sql.language.catalog.skips import SkipSubject
 from odradek.sql.language.formats.codecs import Formats
 from odradek.sql.language.rows.source_rows import key_reader, record_reader, source_columns, topic_reader
 from odradek.sql.language.types.schema import Column
@@ -60,6 +61,10 @@ class ViewSource:
     def captured(self) -> Source | None:
         """Set for a Debezium table, which is read with `ChangeRows` instead of the methods below."""
         return self.definition if self.definition.value_format.is_debezium else None
+
+    @property
+    def skip_subject(self) -> SkipSubject | None:
+        return self.definition.skip_subject if self.is_declared else SkipSubject("TOPIC", self.topic, self.topic)
 
     def open_keys(self, formats: Formats) -> Callable[[bytes | None, Sequence[Header]], Row]:
         return key_reader(self.definition, formats)

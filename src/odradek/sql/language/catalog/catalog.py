@@ -12,6 +12,7 @@ from odradek.sql.language.catalog.databases import DatabaseSource
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.catalog.plan import QueryPlan
 from odradek.sql.language.catalog.sinks import Sink
+from odradek.sql.language.catalog.skips import Skips, SkipSubject
 from odradek.sql.language.dialect import Dialect
 from odradek.sql.language.syntax.formatting import format_query
 from odradek.sql.language.syntax.queries import Query
@@ -80,6 +81,8 @@ class Catalog:
     # What a user's permissions hide. It decides what a name means, so that no result depends on its reader. No message may name it.
     hidden_sources: Mapping[str, Source] = field(default_factory=dict)
     hidden_databases: Mapping[str, DatabaseSource] = field(default_factory=dict)
+    # By topic, the decisions for the queries that read it without a declaration.
+    topic_skips: Mapping[str, Skips] = field(default_factory=dict)
 
     @property
     def all_databases(self) -> Mapping[str, DatabaseSource]:
@@ -99,6 +102,21 @@ class Catalog:
         if name not in self.sources:
             raise NotFound(name, f"{name} does not exist.", position, self.suggestion(name))
         return self.sources[name]
+
+    def skips(self, subject: SkipSubject) -> Skips:
+        if subject.kind == "TOPIC":
+            return self.topic_skips.get(subject.topic, Skips())
+        source = self.source_of(subject)
+        return Skips() if source is None else source.skips
+
+    def source_of(self, subject: SkipSubject) -> Source | None:
+        """A stored plan keeps the former name of a renamed table, whose topic was created only for it."""
+        if subject.kind == "TOPIC":
+            return None
+        source = self.sources.get(subject.name)
+        if source is not None and source.topic == subject.topic:
+            return source
+        return next((table for table in self.sources.values() if table.is_plain_table and table.topic == subject.topic), None)
 
     def suggestion(self, name: str) -> str | None:
         """Return a hint for a source name that does not exist."""

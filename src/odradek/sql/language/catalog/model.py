@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, Literal, TypeAlias
 
 from odradek.changes.catalog import ROW_KEY
 from odradek.sql.errors import SqlError
+from odradek.sql.language.catalog.skips import Skips, SkipSubject
 from odradek.sql.language.formats.spec import FormatSpec
 from odradek.sql.language.types.schema import Column, Schema
 from odradek.sql.language.types.sql_types import BIGINT, INTEGER
@@ -97,6 +98,9 @@ class Source:
     upstream: Upstream | None = None
     # For a view: the topics that it has left, or to which a replacement was to move it. They are deleted with the view.
     other_topics: frozenset[str] = frozenset()
+    # ON_ERROR = 'SKIP', and the records of SKIP UNREADABLE RECORDS, which are not a part of the declaration.
+    skips_errors: bool = False
+    skipped: Skips = field(default=Skips(), compare=False)
 
     @property
     def database(self) -> str | None:
@@ -116,6 +120,15 @@ class Source:
     def is_view_or_captured(self) -> bool:
         """Whether ksqlDB has no such source, so that every query over it follows standard SQL."""
         return self.view is not None or self.value_format.is_debezium
+
+    @property
+    def skips(self) -> Skips:
+        return Skips(covers_any_topic=True) if self.skips_errors else self.skipped
+
+    @property
+    def skip_subject(self) -> SkipSubject | None:
+        """None if it must have every record, because its rows are those of a query or of a database."""
+        return None if self.is_view_or_captured else SkipSubject(self.kind, self.name, self.topic)
 
     @property
     def is_plain_table(self) -> bool:

@@ -114,7 +114,7 @@ class StatementParser:
             raise SqlSyntaxError(message, position)
         return name
 
-    def _properties(self, *, keep_quoted_case: bool = False) -> dict[str, Literal]:
+    def _properties(self, *, keep_quoted_case: bool = False, keyword: str = "WITH") -> dict[str, Literal]:
         cursor = self._cursor
         properties: dict[str, Literal] = {}
 
@@ -127,7 +127,7 @@ class StatementParser:
                 raise SqlError(f"The property {name} is set twice.", position)
             properties[name] = cursor.literal()
 
-        if cursor.at("WITH", "("):
+        if cursor.at(keyword, "("):
             cursor.take()
             cursor.enclosed(read_one)
         return properties
@@ -337,6 +337,8 @@ class StatementParser:
             if not cursor.accept("OWNER", "TO"):
                 raise cursor.error("Expecting OWNER TO", "To change a sink's address or password, use CREATE OR REPLACE SINK.")
             return ast.TransferOwner("sink", name, self._user_name(), if_exists)
+        if cursor.accept("TOPIC"):
+            return self._alter_skips("TOPIC", self._resource_name())
         what = "MATERIALIZED VIEW" if self._accept_view() else cursor.one_of("STREAM", "TABLE", "SYSTEM", "VIEW", "TYPE", "QUERY")
         if what == "SYSTEM":
             return ast.AlterSystem(cursor.string(), self._assigned_string())
@@ -349,7 +351,27 @@ class StatementParser:
             return ast.RenameView(what.lower(), name, self._source_name(), if_exists)
         if if_exists or what not in ("STREAM", "TABLE"):
             raise cursor.unexpected("Expected RENAME TO or OWNER TO. To change a view's query or columns, use CREATE OR REPLACE.")
+        if cursor.at("SKIP") or cursor.at("SET", "("):
+            return self._alter_skips(cast("SourceKind", what), name)
         return ast.AlterSource(cast("SourceKind", what), name, cursor.separated(self._added_column))
+
+    def _alter_skips(self, kind: SourceKind | typing.Literal["TOPIC"], name: str) -> Statement:
+        cursor = self._cursor
+        if cursor.at("SET", "("):
+            return ast.AlterSkips(kind, name, properties=self._properties(keyword="SET"))
+        cursor.expect("SKIP", "UNREADABLE", "RECORDS")
+        return ast.AlterSkips(kind, name, cursor.enclosed(self._record_range))
+
+    def _record_range(self) -> tuple[int, int, int]:
+        cursor, position = self._cursor, self._cursor.position
+        cursor.expect("PARTITION")
+        partition = cursor.integer("PARTITION")
+        cursor.expect("OFFSET")
+        first = cursor.integer("OFFSET")
+        last = cursor.integer("TO") if cursor.accept("TO") else first
+        if not 0 <= first <= last:
+            raise SqlError("An offset cannot be negative, and a range cannot end before its start.", position)
+        return partition, first, last
 
     def _user_name(self) -> str:
         """Kafka's user names have a case, so even an unquoted one keeps it."""

@@ -230,6 +230,16 @@ class AlterSource(Statement):
 
 
 @dataclass(frozen=True)
+class AlterSkips(Statement):
+    """`ALTER kind name SKIP UNREADABLE RECORDS (...)` or `SET (...)`. Each of `records` has a partition, a first and a last offset."""
+
+    kind: SourceKind | typing.Literal["TOPIC"]
+    name: str
+    records: tuple[tuple[int, int, int], ...] = ()
+    properties: Properties = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
 class CreateType(Statement):
     name: str
     type: SqlType

@@ -18,6 +18,7 @@ from odradek.sql.language.catalog.name_cases import check_cases
 from odradek.sql.language.catalog.plan import Aggregate, Join, QueryPlan, first_source
 from odradek.sql.language.dialect import Dialect
 from odradek.sql.language.syntax.statements import (
+    AlterSkips,
     AlterSource,
     CreateAsSelect,
     CreateIndex,
@@ -47,6 +48,7 @@ from odradek.sql.runtime.ddl.repeats import repeated
 from odradek.sql.runtime.ddl.replacement_rules import added_column_notices, check_plan_upgrade, check_source_upgrade
 from odradek.sql.runtime.ddl.replacing import check_rebuildable
 from odradek.sql.runtime.ddl.sinks import fitted_to, new_sink, persistent_plan
+from odradek.sql.runtime.ddl.skip_commands import alter_skips
 from odradek.sql.runtime.ddl.table_inputs import check_table_swap
 from odradek.sql.runtime.ddl.table_types import with_stored_types
 from odradek.sql.runtime.ddl.topics import topic_to_create
@@ -54,7 +56,10 @@ from odradek.sql.runtime.ddl.view_commands import create_view, suggesting_view
 from odradek.sql.runtime.ddl.view_readers import check_readers_follow, check_used_columns
 
 VIEW_STATEMENTS: Final = (CreateView, CreatePlainView, RenameView, CreateIndex, DropIndex)
-COMMAND_STATEMENTS: Final = (CreateSource, CreateAsSelect, *VIEW_STATEMENTS, InsertSelect, DropSource, AlterSource, CreateType, DropType)
+COMMAND_STATEMENTS: Final = (
+    *(CreateSource, CreateAsSelect, *VIEW_STATEMENTS, InsertSelect),
+    *(DropSource, AlterSource, AlterSkips, CreateType, DropType),
+)
 _RESERVED_ID_PREFIXES: Final = ("INSERTQUERY_", "CTAS_", "CSAS_", "CST_")
 _EAGER_JOIN_NOTICE: Final = (
     "This outer join emits a record with NULLs immediately, even if its match arrives later. "
@@ -114,6 +119,8 @@ def _plan(statement: Statement, text: str, catalog: Catalog, facts: Facts, numbe
             return drop(statement, catalog, facts.dialect)
         case AlterSource():
             return _alter(statement, text, catalog, facts)
+        case AlterSkips():
+            return alter_skips(statement, catalog, facts)
         case CreateType():
             return _create_type(statement, catalog)
         case DropType():
@@ -193,6 +200,8 @@ def _create_as(statement: CreateAsSelect, text: str, catalog: Catalog, facts: Fa
     with suggesting_view(statement.query, catalog, facts):
         result = plan_persistent(statement.query, name, catalog, facts)
     sink = new_sink(statement, result, clause, text, facts)
+    if (old_sink := catalog.sources.get(name)) is not None:
+        sink = replace(sink, skips_errors=old_sink.skips_errors, skipped=old_sink.skipped)
     plan = persistent_plan(result, sink)
     if name in plan.sources:
         raise SqlError(f"Source name '{name}' should not be referenced itself.")

@@ -7,12 +7,13 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from odradek.changes.differences import is_same_key
-from odradek.sql.engines.streaming.environment import HAS_NEW_FORMAT, Facts
+from odradek.sql.engines.streaming.environment import HAS_NEW_FORMAT, HAS_SKIPS, Facts
 from odradek.sql.engines.streaming.keys import check_key_types
 from odradek.sql.engines.streaming.properties import WithClause, part_name
 from odradek.sql.errors import SqlError
 from odradek.sql.language.analysis.names import located
 from odradek.sql.language.catalog.model import RESERVED_NAMES, Source
+from odradek.sql.language.catalog.skips import Skips
 from odradek.sql.language.formats.spec import FormatSpec
 from odradek.sql.language.syntax.formatting import quoted_if_needed
 from odradek.sql.language.syntax.statements import ColumnDefinition, CreateSource
@@ -74,6 +75,8 @@ def declared_source(statement: CreateSource, clause: WithClause, text: str, fact
     facts.formats.validate(key_format, keys, True)
     facts.formats.validate(value_format, values, False)
     timestamp = clause.timestamp(schema)
+    if "ON_ERROR" in clause:
+        facts.recorded[HAS_SKIPS] = True
     partitioner = (clause.choice("PARTITIONER", ("MURMUR2", "CRC32", "FNV1A")) or "murmur2").lower()
     return Source(
         statement.name,
@@ -90,6 +93,8 @@ def declared_source(statement: CreateSource, clause: WithClause, text: str, fact
         partitioner,
         clause.preload(statement.kind),
         has_source_order=has_source_order,
+        skips_errors=bool(clause.skips_errors()),
+        skipped=Skips() if old is None else old.skipped,
     )
 
 

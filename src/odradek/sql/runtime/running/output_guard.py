@@ -149,7 +149,7 @@ class OutputGuard:
                 await catalog.catch_up()
                 await catalog.declare_tables()
         self._tables = tables
-        self._input_obstacle = await self._obstacle_in_topics() or self._obstacle_in_feeders()
+        self._input_obstacle = await self._obstacle_in_topics() or await self._obstacle_in_feeders()
         has_errors = await self._progress.has_errors()
         self.obstacle = self._known_obstacle() or (ViewCondition.ERRORS if has_errors else None)
 
@@ -169,7 +169,7 @@ class OutputGuard:
             return ViewCondition.WRONG_INPUT
         return ViewCondition.REPAIRING if Action.WAIT in actions else None
 
-    def _obstacle_in_feeders(self) -> ViewCondition | None:
+    async def _obstacle_in_feeders(self) -> ViewCondition | None:
         found = None
         for query_id in self._feeder_ids():
             runner = self._runners.get(query_id)
@@ -177,6 +177,10 @@ class OutputGuard:
                 # Any other query than a view has lost those rows for good.
                 if any(example.is_failure for example in self._services.processing_log.examples(query_id)):
                     return ViewCondition.WRONG_INPUT
+                if runner is not None:
+                    await runner.refresh_unread()
+                    if runner.unread_messages():
+                        return ViewCondition.WRONG_INPUT
                 continue
             obstacle = runner.output.obstacle
             if obstacle is ViewCondition.REPAIRING:

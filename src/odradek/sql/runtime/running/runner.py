@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -20,6 +20,7 @@ from odradek.services.upstream.table_watch import stored_warnings
 from odradek.sql.engines.streaming.processing_log import ProcessingFailure
 from odradek.sql.engines.streaming.realignment import Realignment
 from odradek.sql.engines.streaming.topology import RunnableQuery, build
+from odradek.sql.engines.unread_spans import OpenSpan, SkipControl, describe_spans
 from odradek.sql.engines.views.compute_task import UnfinishedLoad
 from odradek.sql.engines.views.key_change import KeyChanged, last_use_of_key_ms
 from odradek.sql.engines.views.problems import total_counts
@@ -38,12 +39,14 @@ from odradek.sql.runtime.databases.view_fences import ViewFences
 from odradek.sql.runtime.ddl.view_query import ViewQueryPlan
 from odradek.sql.runtime.running.repartitioning import carry_over_progress, find_realignments
 from odradek.sql.runtime.running.runner_base import Runner
+from odradek.sql.runtime.running.unread_inputs import UnreadInputs
 from odradek.sql.runtime.running.view_limits import look_up_limits
 from odradek.sql.runtime.running.view_placement import view_placement
 from odradek.sql.runtime.running.view_progress import ViewProgress
 from odradek.sql.runtime.running.view_usage import ViewUsage, directory_bytes
 from odradek.sql.runtime.server.cluster import Cluster
 from odradek.sql.runtime.server.failure_marks import MARK_NAME, failure_mark
+from odradek.sql.runtime.server.processing_log import FAILURE_PREFIX
 from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.settings import (
     QUERIES_FILE,
@@ -119,8 +122,12 @@ def build_query(
     extra: dict[str, str] | None = None,
     realignments: Mapping[str, Realignment] | None = None,
     offset_values: dict[str, int] | None = None,
+    unread: UnreadInputs | None = None,
 ) -> RunnableQuery | RunnableView:
-    """Build the topology of a persistent query. This may block on the registry. A failure adds its mark to `offset_values`."""
+    """Build the topology of a persistent query. This may block on the registry.
+
+    An unreadable input record goes to `unread`, and any other failure adds its mark to `offset_values`.
+    """
     record, plan = deployment.record, deployment.query.plan
     given = services.settings.given | record.streams_properties | (VIEW_SETTINGS if isinstance(plan, ViewQueryPlan) else {})
     # Committed offsets implement "latest", so a partition without one is new or internal, and must be read from its start.
@@ -134,8 +141,10 @@ def build_query(
     mark = failure_mark(deployment)
 
     def on_failure(failure: ProcessingFailure) -> None:
-        if mark is not None and offset_values is not None and not failure.is_warning:
-            offset_values[MARK_NAME] = mark.value
+        if mark is not None and not failure.is_warning and not (unread is not None and unread.note(failure)):
+            failure = failure._replace(record=None)
+            if offset_values is not None:
+                offset_values[MARK_NAME] = mark.value
         record_failure(deployment.query.id, failure)
 
     if isinstance(plan, ViewQueryPlan):
@@ -173,7 +182,11 @@ class QueryRunner(Runner):
         # Receives the cause if the view's state is of no use.
         self.request_rebuild: Callable[[str], None] = lambda _: None
         plan = deployment.query.plan
-        self.view = ViewProgress(services.cluster, deployment.application_id, plan) if isinstance(plan, ViewQueryPlan) else None
+        self._skips = skips = SkipControl(lambda: services.state.catalog)
+        self.view = None
+        if isinstance(plan, ViewQueryPlan):
+            self.view = ViewProgress(services.cluster, deployment.application_id, plan, skips.current_catalog)
+        self._unread = None if (mark := failure_mark(deployment)) is None else UnreadInputs(services, deployment, mark, skips)
         self.time_account = None if self.view is None else TimeAccount(services.view_time)
         self._state_path: Path | None = None
         self._catalogs = catalogs
@@ -299,7 +312,27 @@ class QueryRunner(Runner):
         except OdradekError, OSError:
             return -1
 
+    def _open_spans(self) -> list[OpenSpan]:
+        if self.view is not None:
+            return self.view.spans
+        return [] if self._unread is None else self._unread.spans()
+
+    def _reason_of(self, spans: Sequence[OpenSpan]) -> str:
+        reason = self._services.processing_log.reason_of(self.deployment.query.id, spans)
+        return f"{reason} CREATE OR REPLACE infers the topic's types again." if spans[0].subject.kind == "TOPIC" else reason
+
+    def unread_messages(self) -> list[str]:
+        messages = describe_spans(self._open_spans(), self._reason_of)
+        return messages if self.view is not None else [FAILURE_PREFIX + message for message in messages]
+
+    async def refresh_unread(self) -> None:
+        if self._unread is not None:
+            await self._unread.refresh()
+
     async def update_warnings(self) -> None:
+        with suppress(ClientError, TimeoutError):
+            async with asyncio.timeout(_BUSY_S):
+                await self.refresh_unread()
         if self.view is not None:
             of_tasks = distinct_warnings(await self.call_unless_busy(Worker.status))
             self.warnings = await self.view.warnings(is_paused=self._is_held()) + of_tasks + self._retyped_inputs()
@@ -321,7 +354,7 @@ class QueryRunner(Runner):
             faults, counts = await self.view.faults({partition: values for local in of_workers for partition, values in local.items()})
             found += faults + [Finding(text, INCOMPLETE) for text in self._retyped_inputs()]
             missed = stored_warnings(self.deployment.query.plan.topics, counts)
-        return found + [Finding(text, INCOMPLETE) for text in missed]
+        return found + [Finding(text, INCOMPLETE) for text in (*self.unread_messages(), *missed)]
 
     async def _read_missed_records(self, topics: list[str]) -> None:
         """The committed offsets also cover the tasks of other servers."""
@@ -354,15 +387,19 @@ class QueryRunner(Runner):
         services, deployment = self._services, self.deployment
         extra = {"client.id": EMBEDDED_CLIENT} if self._endpoint is None else {"application.server": str(self._endpoint)}
         offset_values: dict[str, int] = {}
-        query = await asyncio.to_thread(build_query, services, deployment, extra, None, offset_values)
+        query = await asyncio.to_thread(build_query, services, deployment, extra, None, offset_values, self._unread)
         if deployment.is_repartitioned:
             realignments = await find_realignments(services, deployment, query.app.topology())
-            query = await asyncio.to_thread(build_query, services, deployment, extra, realignments, offset_values)
+            query = await asyncio.to_thread(build_query, services, deployment, extra, realignments, offset_values, self._unread)
             await carry_over_progress(services.cluster, query.app, realignments)
         topology = query.app.topology()
         self.check_owner()
         environment = Environment(
-            is_paused=self._is_held, isolates_workers=self.has_thread, batches_backlog=self.view is not None, offset_values=offset_values
+            is_paused=self._is_held,
+            isolates_workers=self.has_thread,
+            batches_backlog=self.view is not None,
+            offset_values=offset_values,
+            on_task_start=self._skips.on_task_start,
         )
         if self.view is not None:
             environment = replace(
@@ -380,6 +417,7 @@ class QueryRunner(Runner):
         # More threads would give one user a larger share of the interpreter.
         settings = {**query.app.settings, "num.stream.threads": 1} if self.has_thread else query.app.settings
         if isinstance(query, RunnableView):
+            query.view.skips.current_catalog, query.view.skips.topic_ids = self._skips.current_catalog, self._skips.topic_ids
             has_local_tasks = str(settings.get("num.stream.threads", 1)) == "1"
             if (transactions := query.view.plan.transactions) is not None:
                 start_offsets = await transaction_start(services.cluster, deployment.application_id, transactions)

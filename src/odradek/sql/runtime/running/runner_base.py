@@ -99,6 +99,14 @@ class Runner(ABC):
         """What `faults` and `warnings` derive from. None unless that is known without waiting."""
         return None
 
+    def unread_messages(self) -> list[str]:
+        """Name the unreadable records that make the result wrong. Call `update_warnings` first, or `refresh_unread` unless it is a view."""
+        return []
+
+    async def refresh_unread(self) -> None:
+        """Raises ClientError."""
+        return
+
     def stop(self) -> None:
         """Make `run` commit and return."""
         self._stopping.set()

@@ -23,5 +23,6 @@ async def view_health(services: Services, runners: Mapping[str, Runner], query_i
         return ViewHealth(runner is not None and runner.view is not None and (runner.has_failed or await runner.view.has_errors()))
     offsets = (await cluster.admin.committed_offsets([deployment.application_id])).single()
     has_failed = query_id in runners and runners[query_id].has_failed
-    is_wrong = has_failed or await ViewProgress(cluster, deployment.application_id, plan).has_errors()
+    progress = ViewProgress(cluster, deployment.application_id, plan, lambda: services.state.catalog)
+    is_wrong = has_failed or await progress.has_errors()
     return ViewHealth(is_wrong, {partition: unreadable_offsets(offset.metadata or "") for partition, offset in offsets.items()})

@@ -7,10 +7,12 @@ import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
+from functools import cached_property
 from itertools import count
 from typing import Final, final
 
 from odradek.client import ClientError, TopicPartition
+from odradek.sql.engines.unread_spans import OMITTED, SPAN_PREFIX, OpenSpan, open_spans, spanned_count
 from odradek.sql.engines.views.exchange import TOPIC
 from odradek.sql.engines.views.problems import (
     FAILED,
@@ -25,11 +27,15 @@ from odradek.sql.engines.views.problems import (
     error_counts,
     faults_of,
     has_stored_work,
+    slowest_clock_ms,
     total_counts,
     warnings_of,
 )
 from odradek.sql.faults import INCOMPLETE, Finding
+from odradek.sql.language.catalog.catalog import Catalog
+from odradek.sql.language.catalog.skips import Skips, SkipSubject
 from odradek.sql.language.syntax.formatting import quoted_if_needed
+from odradek.sql.runtime.ddl.view_inputs import read_steps
 from odradek.sql.runtime.ddl.view_query import ViewQueryPlan
 from odradek.sql.runtime.running.view_delay import ViewDelay
 from odradek.sql.runtime.server.cluster import Cluster
@@ -48,8 +54,13 @@ _DROP_REASONS: Final = {UNREADABLE: "deserialization-error", UNWRITABLE: "serial
 
 @final
 class ViewProgress:
-    def __init__(self, cluster: Cluster, application_id: str, plan: ViewQueryPlan) -> None:
+    def __init__(
+        self, cluster: Cluster, application_id: str, plan: ViewQueryPlan, current_catalog: Callable[[], Catalog] = Catalog
+    ) -> None:
         self._cluster, self._group, self._plan = cluster, application_id, plan
+        self._current_catalog = current_catalog
+        # The unreadable records that make the view wrong, as of the last `warnings` or `faults`.
+        self.spans: list[OpenSpan] = []
         self.name = plan.sink.name
         self._changes = f"{application_id}-{TOPIC}"
         self._now_s = asyncio.get_running_loop().time
@@ -192,14 +203,16 @@ class ViewProgress:
     async def record_counts(self) -> dict[str, object]:
         """The dropped records and failed expressions, as in the description of any other query."""
         counts = total_counts(await self._offset_metadata())
+        counts[UNREADABLE] += spanned_count(counts) + counts[OMITTED]
         dropped = {reason: counts[name] for name, reason in _DROP_REASONS.items() if counts[name]}
         return {"dropped": dropped, "expressionErrors": max(counts[FAILED], 0)}
 
     async def has_errors(self) -> bool:
         """Whether the committed counts or a recreated topic make the result wrong."""
-        counts = total_counts(await self._offset_metadata())
+        counts, spans = self._judged(await self._fetch_values())
         self.is_output_held = counts[HELD] > 0
-        return any(count > 0 for count in error_counts(counts, self._plan.topics).values()) or bool(await self._replaced_topics())
+        has_counted = any(count > 0 for count in error_counts(counts, self._plan.topics).values())
+        return has_counted or bool(spans) or bool(await self._replaced_topics())
 
     async def _replaced_topics(self) -> list[str]:
         """Deleting a table's topic writes no tombstones, so its rows stay in the view."""
@@ -209,15 +222,41 @@ class ViewProgress:
         # If the command topic has a new id too, the whole cluster was restored or migrated.
         return changed if {*changed} <= {*self._plan.topics} else []
 
-    async def _read_committed_values(self) -> None:
+    async def _fetch_values(self) -> dict[TopicPartition, dict[str, int]]:
         offsets = (await self._cluster.admin.committed_offsets([self._group])).single()
-        self._committed_values = {partition: decode_offset_metadata(offset.metadata or "")[1] for partition, offset in offsets.items()}
+        return {partition: decode_offset_metadata(offset.metadata or "")[1] for partition, offset in offsets.items()}
+
+    async def _read_committed_values(self) -> None:
+        self._committed_values = await self._fetch_values()
 
     def _counts(self, local: Mapping[TopicPartition, dict[str, int]]) -> Counter[str]:
-        counts: Counter[str] = Counter()
-        for values in {**(self._committed_values or {}), **local}.values():
-            counts.update(values)
+        """This also updates `spans`."""
+        counts, self.spans = self._judged({**(self._committed_values or {}), **local})
         return counts
+
+    @cached_property
+    def _subjects(self) -> dict[str, SkipSubject]:
+        return {str(step.number): subject for step in read_steps(self._plan.view) if (subject := step.source.skip_subject)}
+
+    def _judged(self, tasks: Mapping[TopicPartition, Mapping[str, int]]) -> tuple[Counter[str], list[OpenSpan]]:
+        """Return the total counts without the spans, and the open spans."""
+        counts: Counter[str] = Counter()
+        for partition, values in tasks.items():
+            counts.update(values)
+            if values.get(UNREADABLE) and self._skips_errors(partition.topic):
+                counts[UNREADABLE] -= values[UNREADABLE]
+        if not spanned_count(counts):
+            return counts, []
+        by_number = [(partition.partition, values) for partition, values in tasks.items()]
+        spans = open_spans(by_number, self._subjects, self._current_catalog(), slowest_clock_ms(tasks.values()))
+        return Counter({name: count for name, count in counts.items() if not name.startswith(SPAN_PREFIX)}), spans
+
+    def _skips_errors(self, topic: str) -> bool:
+        """Whether ON_ERROR covers the records that an earlier release has counted without their offsets."""
+        catalog = self._current_catalog()
+        subjects = [step.source.skip_subject for step in read_steps(self._plan.view) if step.source.topic == topic]
+        skips = [Skips() if subject is None else catalog.skips(subject) for subject in subjects]
+        return bool(skips) and all(decided.covers_topic or decided.covers_any_topic for decided in skips)
 
     def is_local(self, local: Mapping[TopicPartition, dict[str, int]]) -> bool:
         """Whether these are the counts of all tasks."""

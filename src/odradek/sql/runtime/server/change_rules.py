@@ -103,6 +103,9 @@ def _effects(before: State, outcome: Outcome) -> Iterator[_Effect]:
     for name in sorted({*old.types, *new.types}):
         if operation := _operation(old.types.get(name), new.types.get(name)):
             yield _Effect(operation, "TYPE", name, before.type_owners.get(name))
+    for topic, skips in sorted(new.topic_skips.items()):
+        if skips is not old.topic_skips.get(topic):
+            yield _Effect("ALTER", "TOPIC", topic)
     for name in sorted({*before.deployments, *after.deployments}):
         if operation := _operation(previous := before.deployments.get(name), after.deployments.get(name)):
             operation = operation if command or after.is_terminated else outcome.command_id.partition("/")[0].upper()

@@ -112,6 +112,7 @@ def _definitions(state: State) -> list[tuple[str, Mapping[str, object]]]:
         *(("relation", values) for values in relations),
         ("query", state.deployments),
         ("index", catalog.indexes),
+        ("topic", catalog.topic_skips),
         *(("type", values) for values in (catalog.types, state.type_owners)),
         *(("source", values) for values in (catalog.databases, state.database_owners)),
         *(("sink", values) for values in (catalog.sinks, state.sink_owners)),

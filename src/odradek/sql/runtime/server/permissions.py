@@ -31,7 +31,16 @@ from odradek.sql.user_threads import thread_of
 from odradek.web.access.caller import Caller, Need
 from odradek.web.refusal import HttpRefusal
 
-_NAMING_A_SOURCE: Final = (s.InsertValues, s.InsertSelect, s.DropSource, s.AlterSource, s.RefreshView, s.RenameView, s.Describe)
+_NAMING_A_SOURCE: Final = (
+    s.InsertValues,
+    s.InsertSelect,
+    s.DropSource,
+    s.AlterSource,
+    s.AlterSkips,
+    s.RefreshView,
+    s.RenameView,
+    s.Describe,
+)
 _VISIBILITY_HINT: Final = "You see a topic, and the streams, tables and views on it, only with an ACL such as Read on that topic."
 
 

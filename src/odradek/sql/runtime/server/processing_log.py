@@ -9,13 +9,15 @@ import re
 import sys
 import time
 from collections import Counter
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any, Final, NamedTuple, final
 
 import msgspec
 
 from odradek.client import ClientError, NewTopic, TopicPartition
-from odradek.sql.engines.streaming.processing_log import ProcessingFailure
+from odradek.sql.engines.streaming.processing_log import ProcessingFailure, RecordPosition, summary_of
+from odradek.sql.engines.unread_spans import OpenSpan
 from odradek.sql.runtime.server.cluster import Cluster
 from odradek.sql.runtime.server.failure_marks import FailureMark
 from odradek.sql.runtime.server.settings import LOG_INCLUDES_ROWS, LOG_PARTITIONS, LOG_REPLICAS, LOG_STREAM, LOG_TOPIC, SERVICE_ID
@@ -40,10 +42,12 @@ _DATA_BYTES_MAX: Final = 256 << 10
 # Warnings show this many different failures of a query, among its own and the last entries of each partition.
 _EXAMPLES_MAX: Final = 3
 _EXAMPLE_LENGTH_MAX: Final = 800
-_FAILURE_PREFIX: Final = "rows or values may be missing (see the processing log): "
-_EARLIER_FAILURE: Final = f"{_FAILURE_PREFIX}A record or an expression has failed on another server or in an earlier run."
+FAILURE_PREFIX: Final = "rows or values may be missing (see the processing log): "
+_EARLIER_FAILURE: Final = f"{FAILURE_PREFIX}A record or an expression has failed on another server or in an earlier run."
 # Failures that differ only in their offset and partition are of one kind.
 _LOCATION: Final = re.compile(r"offset [0-9]+|-[0-9]+$")
+# The reasons of this many unreadable records of a query stay in memory.
+_REASONS_MAX: Final = 32
 _RECENT_ENTRIES: Final = 1_000
 _READ_INTERVAL_S: Final = 5.0
 _READ_S_MAX: Final = 3.0
@@ -77,6 +81,7 @@ class ProcessingLog:
         self._loop = asyncio.get_running_loop()
         # For each persistent query: when it was defined, and its first failure of each kind since then.
         self._watched: dict[str, tuple[int, dict[str, Example]]] = {}
+        self._reasons: dict[str, dict[RecordPosition, str]] = {}
         # The mark that each query commits after a failure, and the queries whose mark was found.
         self._marks: dict[str, FailureMark] = {}
         self._marked: set[str] = set()
@@ -99,6 +104,7 @@ class ProcessingLog:
     def watch(self, query_id: str, since_ms: int, mark: FailureMark | None) -> None:
         """Collect examples of a query's failures, without those of its earlier definitions."""
         self._watched[query_id] = since_ms, {}
+        self._reasons[query_id] = {}
         self._marked.discard(query_id)
         if mark is not None:
             self._marks[query_id] = mark
@@ -106,7 +112,7 @@ class ProcessingLog:
     def forget(self, query_id: str) -> None:
         self._marked.discard(query_id)
         self._marks.pop(query_id, None)
-        for by_query in (self._watched, self.counts, self.expression_counts):
+        for by_query in (self._watched, self._reasons, self.counts, self.expression_counts):
             by_query.pop(query_id, None)
 
     def examples(self, query_id: str) -> list[Example]:
@@ -115,12 +121,28 @@ class ProcessingLog:
             found.append(Example(_EARLIER_FAILURE, is_failure=True))
         return found
 
+    def reason_of(self, query_id: str, spans: Sequence[OpenSpan]) -> str:
+        """Why one of the records in these spans is unreadable, if that is still known."""
+        for position, reason in self._reasons.get(query_id, {}).items():
+            for subject, records, _, _ in spans:
+                is_same_partition = (position.topic, position.partition) == (subject.topic, records.partition)
+                if is_same_partition and records.first <= position.offset <= records.last:
+                    return f"{reason.rstrip('.')}."
+        return "The processing log has the details."
+
+    def _add_reason(self, query_id: str, position: RecordPosition, reason: str) -> None:
+        """Such a record is no example, because its query's spans decide whether it is still a fault."""
+        reasons = self._reasons.get(query_id, {})
+        reasons.setdefault(position, reason[:_EXAMPLE_LENGTH_MAX])
+        if len(reasons) > _REASONS_MAX:
+            del reasons[next(iter(reasons))]
+
     def _add_example(self, query_id: str, example: Example, time_ms: int) -> None:
         since_ms, examples = self._watched.get(query_id, (0, {}))
         # Warnings have a separate limit, so that they cannot displace failures.
         count = sum(other.is_failure == example.is_failure for other in examples.values())
         if time_ms >= since_ms and count < _EXAMPLES_MAX and (kind := _LOCATION.sub("", example.text.partition(": ")[0])) not in examples:
-            prefix = _FAILURE_PREFIX if example.is_failure else ""
+            prefix = FAILURE_PREFIX if example.is_failure else ""
             examples[kind] = example._replace(text=prefix + example.text[:_EXAMPLE_LENGTH_MAX])
 
     async def read_recent(self) -> None:
@@ -184,6 +206,9 @@ class ProcessingLog:
                 logger := re.fullmatch(r"processing\.(.+)\.[^.]*", entry["logger"])
             ):
                 text, sqlstate = entry["message"][_FIELDS[kind]]["errorMessage"], str(entry.get("sqlstate"))
+                if "position" in entry:
+                    self._add_reason(logger[1], msgspec.convert(entry["position"], RecordPosition), text)
+                    return
                 known_sqlstate = sqlstate if sqlstate in CONDITION_NAMES else None
                 example = Example(text, entry.get("level") != "WARN", kind == _TYPES["record"], known_sqlstate)
                 self._add_example(logger[1], example, entry["time"])
@@ -200,7 +225,10 @@ class ProcessingLog:
             return
         self.counts[query_id] = count = self.counts[query_id] + 1
         self.expression_counts[query_id] += failure.kind == "record"
-        self._add_example(query_id, Example(failure.message, True, failure.kind == "record", failure.sqlstate), sys.maxsize)
+        if failure.record is None:
+            self._add_example(query_id, Example(failure.message, True, failure.kind == "record", failure.sqlstate), sys.maxsize)
+        else:
+            self._add_reason(query_id, failure.record, summary_of(failure.message, failure.causes[:1]))
         if count & (count - 1) == 0:
             log.info("a query could not process a record", extra={"query": query_id, "count": count, "reason": failure.message})
         # A query over the log would otherwise feed on its own failures.
@@ -219,7 +247,9 @@ class ProcessingLog:
             details["record"] = None if data is None else data.decode(errors="replace")
         if failure.kind in ("deserialization", "serialization"):
             details |= {"target": "key" if failure.is_key else "value", "topic": failure.topic}
-        self._write(f"processing.{query_id}.{failure.step}", _TYPES[failure.kind], details, sqlstate=failure.sqlstate)
+        self._write(
+            f"processing.{query_id}.{failure.step}", _TYPES[failure.kind], details, sqlstate=failure.sqlstate, position=failure.record
+        )
 
     def record_crash(self, query_id: str, message: str) -> None:
         details = {
@@ -229,14 +259,24 @@ class ProcessingLog:
         }
         self._write(f"processing.{query_id}", _FIELDS.index("kafkaStreamsThreadError"), details)
 
-    def _write(self, logger: str, kind: int, details: dict[str, Any], level: str = "ERROR", sqlstate: str | None = None) -> None:
+    def _write(
+        self,
+        logger: str,
+        kind: int,
+        details: dict[str, Any],
+        level: str = "ERROR",
+        sqlstate: str | None = None,
+        position: RecordPosition | None = None,
+    ) -> None:
         if not self.exists:
             return
         message = {"type": kind, **dict.fromkeys(_FIELDS), _FIELDS[kind]: details}
         entry = {"level": level, "logger": logger, "time": time.time_ns() // 1_000_000, "message": message}
+        # ksqlDB's layout lacks these fields.
         if sqlstate is not None:
-            # ksqlDB's layout lacks this field.
             entry["sqlstate"] = sqlstate
+        if position is not None:
+            entry["position"] = position
         try:
             self._cluster.producer.send(self.topic, msgspec.json.encode(entry))
         except (ClientError, UnicodeError) as error:

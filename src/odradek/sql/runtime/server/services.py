@@ -141,9 +141,14 @@ class Services:
             settings.planning,
             topic_ids=lambda names: self.blocking(self.cluster.topic_ids([*names, self.commands.topic])),
             topic_histories=lambda names: self.blocking(self.cluster.topic_histories(names)),
+            end_offsets=lambda name: self.blocking(self._end_offsets(name)),
             source_table=lambda name: self.blocking(self.cluster.source_table(name)),
             view_health=lambda query_id: self.blocking(self.view_health(query_id)),
         )
+
+    async def _end_offsets(self, topic: str) -> dict[int, int]:
+        ends = await self.cluster.end_offsets(await self.cluster.partitions([topic]))
+        return {partition.partition: end for partition, end in ends.items()}
 
     def blocking(self, lookup: Coroutine[Any, Any, T]) -> T:
         with as_sql_errors():

@@ -67,7 +67,9 @@ SINK_RECORD_VERSION: Final = 11
 # The version of a view with ENCODING or with narrowed Avro decimals, and of a declaration with wrapped keys or a constraint.
 # An older server would write other records, or could not parse the statement.
 ENCODING_RECORD_VERSION: Final = 12
-LATEST_RECORD_VERSION: Final = ENCODING_RECORD_VERSION
+# The version of a decision about unreadable records. An older server could not parse the statement.
+SKIP_RECORD_VERSION: Final = 13
+LATEST_RECORD_VERSION: Final = SKIP_RECORD_VERSION
 TERMINATE_CLUSTER: Final = "TERMINATE CLUSTER;"
 TERMINATE_CLUSTER_ID: Final = "cluster/TerminateCluster/terminate"
 _CONTROL_MESSAGES: Final = {

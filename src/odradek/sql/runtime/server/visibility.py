@@ -90,6 +90,7 @@ def visible_state(caller: Caller, state: State, access: Access) -> State:
         _Selection(state.catalog.sinks, lambda name, sink: sink if caller.may_manage(state.sink_owners[name]) else None),
         hidden_sources=_Selection(state.catalog.sources, lambda name, source: None if name in sources else source),
         hidden_databases=_Selection(state.catalog.databases, lambda name, database: None if name in databases else database),
+        topic_skips=state.catalog.topic_skips,
     )
     return replace(state, catalog=catalog, deployments=deployments)
 

@@ -18,7 +18,7 @@ import msgspec
 
 from odradek.client import ClientError, NewTopic
 from odradek.client.history.core.divergence import LogDiverged
-from odradek.sql.engines.streaming.environment import EXACT_PLAN, FOLLOWS_INPUT_TYPES, HAS_NEW_FORMAT, MOVES_VIEW, Environment
+from odradek.sql.engines.streaming.environment import EXACT_PLAN, FOLLOWS_INPUT_TYPES, HAS_NEW_FORMAT, HAS_SKIPS, MOVES_VIEW, Environment
 from odradek.sql.errors import LimitExceeded, SqlError
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.catalog.sinks import TargetTables
@@ -68,6 +68,7 @@ from odradek.sql.runtime.server.state import (
     RECORD_VERSION,
     REPLAN_RECORD_VERSION,
     SINK_RECORD_VERSION,
+    SKIP_RECORD_VERSION,
     SOURCE_NAMES_RECORD_VERSION,
     STORED_PLAN_RECORD_VERSION,
     TABLE_INDEX_RECORD_VERSION,
@@ -218,6 +219,8 @@ def plan_change(state: State, change: Change, number: int, environment: Environm
                 version = ENCODING_RECORD_VERSION
             if HAS_NEW_FORMAT in outcome.command.facts:
                 version = ENCODING_RECORD_VERSION
+            if HAS_SKIPS in outcome.command.facts:
+                version = SKIP_RECORD_VERSION
             record = msgspec.structs.replace(record, odradek_version=max(version, record.odradek_version), facts=outcome.command.facts)
             notices = grant_notices(before, outcome, owner, change.permissions)
             if not readers.is_empty:

@@ -139,6 +139,10 @@ def _spellings(statement: Defining, trial: Trial, settings: SqlSettings) -> Iter
     elif isinstance(statement, s.CreateSource):
         columns = tuple(_declared(one, statement.kind) for one in catalog.sources[statement.name].schema.columns)
         kept = {name: one for name, one in statement.properties.items() if name not in TOPIC_PROPERTIES}
+        if catalog.sources[statement.name].skips_errors:
+            kept["ON_ERROR"] = Literal("SKIP", STRING)
+        else:
+            kept.pop("ON_ERROR", None)
         statement = replace(statement, columns=columns, properties=kept)
     yield replace(statement, text=format_statement(statement))
 

@@ -10,11 +10,14 @@ from typing import Any, Final, NamedTuple, TypeAlias, final
 
 import pyarrow as pa
 
+from odradek.client import Header
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.sql.engines.adhoc.cached_scan import CachedScan
 from odradek.sql.engines.adhoc.conditions import Bounds, Span
 from odradek.sql.engines.adhoc.loop_bridge import LoopBridge
+from odradek.sql.engines.adhoc.omissions import Omissions
 from odradek.sql.engines.adhoc.run import Batch, Run, in_batches, picker, size_of_all
+from odradek.sql.engines.adhoc.skipped_records import SkippedRecord
 from odradek.sql.engines.adhoc.sources import ColumnBatch, Scan
 from odradek.sql.engines.adhoc.stream_columns import stream_decoding
 from odradek.sql.engines.adhoc.topics import Ranges, Topics, location
@@ -27,7 +30,8 @@ from odradek.sql.errors import FormatError
 from odradek.sql.language.catalog import model
 from odradek.sql.language.formats.codecs import Formats
 from odradek.sql.language.functions.values import hashable
-from odradek.sql.language.rows.source_rows import key_reader, query_columns, source_columns, warning_reader
+from odradek.sql.language.rows.partial_rows import partial_reader
+from odradek.sql.language.rows.source_rows import key_reader, query_columns, record_reader, source_columns, warning_reader
 from odradek.sql.language.types.sql_types import Row
 from odradek.sql.runtime.followed.versions import TableState
 from odradek.sql.serving.reads.lookups.index_reads import IndexRead
@@ -54,6 +58,12 @@ class StateScan(NamedTuple):
     is_versioned: bool = False
 
 
+def _table_key(read_key: Callable[[bytes | None, Sequence[Header]], Row], record: ConsumerRecord) -> Row:
+    if record.key is None:
+        raise FormatError("a table's record needs a key")
+    return read_key(record.key, record.headers)
+
+
 @final
 class DeclaredSource:
     is_declared = True
@@ -75,6 +85,7 @@ class DeclaredSource:
         self.columns = query_columns(source)
         self.primary_key = source.schema.keys if source.needs_every_key and source.view is None else ()
         self.upstream = source.upstream
+        self.can_skip = source.skip_subject is not None
         self._source = source
         self._scan_state = scan_state
         self._topics = topics
@@ -83,7 +94,7 @@ class DeclaredSource:
         self._run = run
 
     def scan(self, used: Sequence[int], bounds: Bounds) -> Scan:
-        source = self._source
+        source, wanted = self._source, bounds
         if source.kind == "TABLE":
             if (scan := self._from_state(used, bounds)) is not None:
                 return scan
@@ -99,8 +110,9 @@ class DeclaredSource:
         if source.value_format.is_debezium:
             return Scan(label, lambda: self._captured_rows(ranges, used))
         if source.kind == "TABLE":
-            return Scan(label, lambda: self._latest_rows(ranges, used))
-        decoding = stream_decoding(source, [self.columns[index] for index in used], self._formats, self._skip, self._warn_of_key)
+            return Scan(label, lambda: self._latest_rows(ranges, used, wanted))
+        skip = partial(self._skip, self._omissions(wanted))
+        decoding = stream_decoding(source, [self.columns[index] for index in used], self._formats, skip, self._warn_of_key)
         return Scan(label, CachedScan(self._topics, ranges, bounds.timestamps, decoding, self._run).batches)
 
     def _from_state(self, used: Sequence[int], wanted: Bounds) -> Scan | None:
@@ -163,10 +175,34 @@ class DeclaredSource:
         pick = picker([source_columns(self._source).index(self.columns[index]) for index in used])
         return lambda record: None if (row := read(record)) is None else pick(row)
 
-    def _skip(self, record: ConsumerRecord, reason: str) -> None:
-        self._run.report_unreadable(
-            self._source.name, f"Records of {self._source.name} that cannot be read and were skipped", f"{location(record)}: {reason}"
-        )
+    def _omissions(self, bounds: Bounds) -> Omissions | None:
+        """Call this after `Topics.ranges`."""
+        source = self._source
+        if (subject := source.skip_subject) is None:
+            return None
+        open_part = partial(partial_reader, source, self._formats)
+        return Omissions(subject, source.skips, self._topics.short_id(source.topic), self._run, bounds, self.columns, open_part)
+
+    def _skip(self, omissions: Omissions | None, record: ConsumerRecord, reason: str) -> None:
+        assert omissions is not None, "every stream can skip records"
+        if not omissions.allows(record):
+            omissions.report(record, f"Records of {self._source.name} that cannot be read and were skipped", reason)
+
+    def skipped_records(self, bounds: Bounds) -> Iterator[list[SkippedRecord]]:
+        """Yield the records that a query of all columns cannot read. Call this only if `can_skip` is set."""
+        source, ranges = self._source, self._topics.ranges(self._source.topic, bounds)
+        read, read_key, omissions = record_reader(source, self._formats), key_reader(source, self._formats), self._omissions(bounds)
+        assert omissions is not None
+        for records in self._topics.records(ranges, bounds.timestamps):
+            found = []
+            for record in records:
+                try:
+                    read(record)
+                    if source.kind == "TABLE":
+                        _table_key(read_key, record)
+                except FormatError as error:
+                    found.append(SkippedRecord(record, error.message, omissions.is_accepted(record)))
+            yield found
 
     def _warn_of_key(self, record: ConsumerRecord, reason: str) -> None:
         self._run.report(f"Keys of {self._source.name} that were read as binary numbers, which may be wrong", location(record), reason)
@@ -177,13 +213,13 @@ class DeclaredSource:
         for appended in islice(self._topics.appended(self._source.topic), CATCH_UPS_MAX):
             yield from self._topics.records(appended, Span())
 
-    def _latest_rows(self, ranges: Ranges, used: Sequence[int]) -> Iterator[Batch]:
+    def _latest_rows(self, ranges: Ranges, used: Sequence[int], bounds: Bounds) -> Iterator[Batch]:
         read, read_key = self._reader(used), key_reader(self._source, self._formats)
         purpose = f"Reading the table {self._source.name}"
         # A tombstone must be kept only if it may delete a row in another partition.
         keeps_tombstones = self._topics.partition_count(self._source.topic) > 1
         by_partition: defaultdict[int, dict[Any, _Version]] = defaultdict(dict)
-        unreadable = UnreadableRecords(self._source.name, self._run)
+        unreadable = UnreadableRecords(self._source.name, self._run, self._omissions(bounds))
         reserved_bytes = 0
         for records in self._table_records(ranges):
             count = sum(map(len, by_partition.values()))
@@ -191,9 +227,7 @@ class DeclaredSource:
             for record in records:
                 try:
                     row = read(record)
-                    if record.key is None:
-                        raise FormatError("a table's record needs a key")
-                    key = hashable(list(read_key(record.key, record.headers)))
+                    key = hashable(list(_table_key(read_key, record)))
                 except FormatError as error:
                     unreadable.add(record, error.message)
                     continue

@@ -26,6 +26,7 @@ from odradek.sql.engines.temporary_folders import TemporaryFolder
 from odradek.sql.errors import LimitExceeded
 from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.language.catalog.plan import QueryPlan, Read
+from odradek.sql.language.catalog.skips import RecordRange, SkipSubject, short_topic_id
 from odradek.sql.language.formats.codecs import Formats
 from odradek.sql.language.types.schema import Column
 from odradek.sql.language.types.sql_types import Row
@@ -205,6 +206,7 @@ class PushQuery:
         self._pending: list[Row] = []
         self._failures: deque[ProcessingFailure] = deque()
         self._failure_kinds: set[str] = set()
+        self._topic_ids: dict[str, str] = {}
         self._batches = self._run()
         self.rows = Rows(
             [Column(one.name, one.type, label=one.label) for one in plan.columns], self._batches, query_id, is_push=not is_bounded
@@ -225,10 +227,21 @@ class PushQuery:
         if failure.is_warning:
             if failure.message not in self.rows.warnings:
                 self.rows.warnings.append(failure.message)
-        elif (kind := failure.message.partition(": ")[0]) not in self._failure_kinds and len(self._failure_kinds) < _FAILURES_SHOWN:
+            return
+        summary = summary_of(failure.message, failure.causes)
+        if (record := failure.record) is not None and (subjects := self._skip_subjects(record.topic)):
+            catalog, records = self._services.state.catalog, RecordRange(record.partition, record.offset, record.offset)
+            topic_id = short_topic_id(self._topic_ids.get(record.topic))
+            missing = [subject for subject in subjects if not catalog.skips(subject).covers(topic_id, records)]
+            if not missing:
+                return
+            summary = f"{summary.rstrip('.')} (partition {record.partition}, offset {record.offset}). {missing[0].remedy([records])}"
+        if (kind := failure.message.partition(": ")[0]) not in self._failure_kinds and len(self._failure_kinds) < _FAILURES_SHOWN:
             self._failure_kinds.add(kind)
-            summary = summary_of(failure.message, failure.causes)
             self.rows.report([Finding(f"At least one record could not be processed: {summary}", failure.sqlstate or INCOMPLETE)])
+
+    def _skip_subjects(self, topic: str) -> list[SkipSubject]:
+        return [subject for source in self._sources if source.topic == topic and (subject := source.skip_subject)]
 
     async def _open(self, stack: AsyncExitStack) -> _Input:
         services, settings = self._services, self._settings
@@ -240,6 +253,7 @@ class PushQuery:
             environment = replace(environment, formats=Formats(PrivateRegistry(environment.formats.registry)))
         self.query = await thread.run(building, self.plan, "push", settings.streams, environment)
         partitions = await services.cluster.existing_partitions({one.topic for one in self._sources}, self._permissions.sees_topic)
+        self._topic_ids = await services.cluster.topic_ids(source.topic for source in self._sources)
         keyed = [source for source in self._sources if source.needs_every_key]
         self.rows.report(await services.cluster.table_findings(keyed, partitions))
         consumer = await stack.enter_async_context(services.cluster.new_consumer(settings))

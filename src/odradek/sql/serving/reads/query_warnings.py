@@ -12,6 +12,7 @@ from typing import Final, NamedTuple, TypeAlias, final
 from odradek.changes.readability import Action, Verdict, action_of
 from odradek.client import ClientError, TopicPartition
 from odradek.services.upstream.table_watch import stored_warnings
+from odradek.sql.engines.unread_spans import spans_in
 from odradek.sql.engines.views.problems import faults_of, warnings_of
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import INCOMPLETE, Finding
@@ -142,7 +143,7 @@ class QueryWarnings:
                 return None
             if self._now_s() >= due_s - _EARLY_REFRESH_S:
                 self._refresh_early(query_id)
-            found += (due_s, tuple(runner.warnings), self._services.processing_log.examples(query_id))
+            found += (due_s, tuple(runner.warnings), self._services.processing_log.examples(query_id), runner.unread_messages())
             if runner.is_in_circuit and (of_circuit := runner.evidence()) is not None:
                 found.append(of_circuit)
                 continue
@@ -165,7 +166,7 @@ class QueryWarnings:
             total: Counter[str] = Counter()
             for values in counts.values():
                 total.update(values)
-            faults = faults_of(total), warnings_of(total), stored_warnings(deployment.query.plan.topics, total)
+            faults = faults_of(total), warnings_of(total), stored_warnings(deployment.query.plan.topics, total), set(spans_in(total))
             known = self._faults_by_counts[deployment.query.id] = counts, faults
         return known[1]
 
@@ -350,8 +351,8 @@ class QueryWarnings:
             texts = [example.text for example in examples]
             if plan_warning := view_plan_of(runner.deployment.query).plan_warning:
                 texts.append(plan_warning)
-            return [_PAUSED] * (runner.status == "PAUSED") + runner.warnings + texts
-        return [*(() if runner is None else runner.warnings), *(example.text for example in examples)]
+            return [_PAUSED] * (runner.status == "PAUSED") + runner.warnings + runner.unread_messages() + texts
+        return [*(() if runner is None else runner.warnings + runner.unread_messages()), *(example.text for example in examples)]
 
     def _follow_state(self) -> None:
         if self._state is not self._services.state:

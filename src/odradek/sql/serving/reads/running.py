@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import AsyncGenerator, Callable, Generator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from typing import Final, TypeVar, final
 
@@ -23,6 +23,7 @@ from odradek.sql.engines.adhoc.json_topic import ColumnsChanged
 from odradek.sql.engines.adhoc.loop_bridge import LoopBridge
 from odradek.sql.engines.adhoc.program import Program
 from odradek.sql.engines.adhoc.run import BATCH_ROWS, MEMORY_BYTES_DEFAULT, SPILL_BYTES_DEFAULT, Batch, Run
+from odradek.sql.engines.adhoc.skipped_records import SkippedRecords
 from odradek.sql.engines.adhoc.sources import Source, UnknownSource
 from odradek.sql.engines.adhoc.topic_access import TopicGuard, TopicNames, find_topic
 from odradek.sql.engines.adhoc.topic_source import TopicSource
@@ -33,6 +34,7 @@ from odradek.sql.errors import LimitExceeded, SqlError, WrongType, nearest
 from odradek.sql.language.binder.names import UnknownName, matching
 from odradek.sql.language.catalog.catalog import Catalog
 from odradek.sql.language.catalog.references import expand_views
+from odradek.sql.language.catalog.skips import SKIPPED_SCHEMA
 from odradek.sql.language.formats.codecs import Formats
 from odradek.sql.language.functions.registry import Functions
 from odradek.sql.language.syntax.expressions import ColumnRef
@@ -275,6 +277,18 @@ class _RunningQuery:
             future.cancel()
 
     def _source(self, reference: SourceRef) -> Source:
+        try:
+            return self._relation(reference)
+        except UnknownSource:
+            if (reference.schema or "").upper() != SKIPPED_SCHEMA:
+                raise
+        relation = self._relation(replace(reference, schema=None))
+        if isinstance(relation, DeclaredSource) and not relation.can_skip:
+            hint = "List those of the streams and tables that it reads."
+            raise SqlError(f"{reference.name} never skips a record of its topic.", reference.position, hint)
+        return SkippedRecords(reference.written or reference.name, relation.skipped_records)
+
+    def _relation(self, reference: SourceRef) -> TopicSource | DeclaredSource:
         """Find a declared source with exactly this name, then a topic as it was written, then either in another case."""
         context, name = self._context, reference.name
         written = reference.written or name
@@ -288,9 +302,8 @@ class _RunningQuery:
             if topic is not None and not means_table and not context.catalog.is_view_topic(topic, name):
                 if topic not in self._topic_sources:
                     self._bridge.call(context.guard.read_undeclared(topic))
-                    self._topic_sources[topic] = TopicSource(
-                        topic, self._topics, context.formats.with_dialect(context.functions.dialect), self._run
-                    )
+                    formats, skips = context.formats.with_dialect(context.functions.dialect), context.catalog.topic_skips.get(topic)
+                    self._topic_sources[topic] = TopicSource(topic, self._topics, formats, self._run, skips)
                 return self._topic_sources[topic]
             if len(similar := matching(name, declared)) != 1:
                 hint = nearest(name, [*self._topic_names.all, *declared])

@@ -194,6 +194,10 @@ class PositionTopic:
         self._input_ids |= ids
         return ids
 
+    def input_ids(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, str]:
+        """The ids of the topics to which the offsets of a starting task belong."""
+        return {partition: self._input_ids.get(partition.topic, "") for partition in partitions}
+
     def stops_at_gap(self, topic: str) -> bool:
         """Whether a running task has to stop if retention overtakes it in this topic."""
         return self.has_state and not self._clients.environment.reports_lost_input and topic not in self._inputs.repartition_topics

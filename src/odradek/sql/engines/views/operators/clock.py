@@ -6,6 +6,7 @@ the *floor*. The result for a row below it is therefore final, and that row is n
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, final
 
@@ -17,9 +18,10 @@ from odradek.sql.engines.views.plan import ClockStep
 from odradek.sql.engines.views.problems import FAILED
 from odradek.sql.engines.views.relations import SortKey, Variable
 from odradek.sql.engines.views.stages import scope_of, slots_of
-from odradek.sql.language.codegen.compiler import EvaluationError, compile_value
+from odradek.sql.language.codegen.compiler import ErrorHandler, EvaluationError, compile_value
 from odradek.sql.language.expressions.checker import type_of
 from odradek.sql.language.expressions.scope import Scope
+from odradek.sql.language.functions.registry import Functions
 from odradek.sql.language.syntax.expressions import Comparison, Expression
 from odradek.sql.language.types.sql_types import BIGINT, BOOLEAN, BYTES, Row, SqlType
 
@@ -28,6 +30,26 @@ def _readings(now_ms: int) -> dict[str, int]:
     """The value of a clock function, by its type."""
     days, time_ms = divmod(now_ms, DAY_MS)
     return {"TIMESTAMP": now_ms, "TIMESTAMP_TZ": now_ms * 1_000, "BIGINT": now_ms, "DATE": days, "INTEGER": days, "TIME": time_ms}
+
+
+def bound_function(step: ClockStep, functions: Functions) -> tuple[Callable[[int], Any], SqlType]:
+    """Return the function from a time to the step's bound, which raises EvaluationError, and the bound's type."""
+
+    def reading(node: Expression) -> tuple[int, SqlType] | None:
+        sql_type = type_of(node, scope_of({}, functions)) if is_clock(node) else None
+        return None if sql_type is None else (list(_readings(0)).index(sql_type.base), sql_type)
+
+    scope = Scope(reading, functions, standard=True)
+    compute = compile_value(step.bound, scope)
+    return lambda time_ms: compute(tuple(_readings(time_ms).values())), type_of(step.bound, scope) or step.value.type
+
+
+def bound_test(
+    operator: str, value: Variable, bound_type: SqlType, functions: Functions, on_error: ErrorHandler | None
+) -> Callable[[Row], Any]:
+    """Return the function that compares a value with a bound."""
+    bound = Variable("BOUND", number=-1, type=bound_type)
+    return compile_value(Comparison(operator, value, bound), scope_of(slots_of([value, bound]), functions), on_error)
 
 
 @final
@@ -41,20 +63,11 @@ class ClockTest(Operator):
         self._rows, self._saved = resources.section(0), resources.section(1)
         self._decode, self._consolidate = row_decoder(rows.types), consolidator(rows.types)
         self._order = order_encoder([SortKey(step.value)], [step.value])
-
-        def reading(node: Expression) -> tuple[int, SqlType] | None:
-            sql_type = type_of(node, scope_of({}, functions)) if is_clock(node) else None
-            return None if sql_type is None else (list(_readings(0)).index(sql_type.base), sql_type)
-
-        scope = Scope(reading, functions, standard=True)
-        self._compute_bound = compile_value(step.bound, scope)
-        bound = Variable("BOUND", number=-1, type=type_of(step.bound, scope) or step.value.type)
-        pair = scope_of(slots_of([step.value, bound]), functions)
-        self._test = compile_value(Comparison(step.operator, step.value, bound), pair, self._problems.on_error)
-        self.bound_type = bound.type
-        self._decode_bound = row_decoder([bound.type])
+        self._bound_at, self.bound_type = bound_function(step, functions)
+        self._test = bound_test(step.operator, step.value, self.bound_type, functions, self._problems.on_error)
+        self._decode_bound = row_decoder([self.bound_type])
         saved = self._saved.synced().get(self._saved.prefix) or pack((0, None, self._rows.prefix, False))
-        self.clock_ms, self._bound, self._floor, self._has_failed = row_decoder([BIGINT, bound.type, BYTES, BOOLEAN])(saved)
+        self.clock_ms, self._bound, self._floor, self._has_failed = row_decoder([BIGINT, self.bound_type, BYTES, BOOLEAN])(saved)
 
     def advance_clock(self, now_ms: int) -> None:
         """The clock never goes back, because the rows that have expired are gone."""
@@ -71,9 +84,6 @@ class ClockTest(Operator):
 
     def _key(self, value: Any) -> bytes:
         return self._rows.prefix + self._order((value,))
-
-    def _bound_at(self, time_ms: int) -> Any:
-        return self._compute_bound(tuple(_readings(time_ms).values()))
 
     def _checked_bound(self, now_ms: int) -> Any:
         had_failed = self._has_failed

@@ -1,0 +1,274 @@
+"""An unreadable record fails the reads that need it, until the owner accepts its omission."""
+
+import json
+import re
+import time
+from itertools import islice
+
+import psycopg
+import pytest
+
+from odradek.client import NewTopic
+from odradek.client.blocking import Admin, Producer
+from odradek.sql import SqlError, connect
+from odradek.sql.engines.unread_spans import SPANS_MAX
+from tests.support.polling import eventually
+from tests.support.sql_server import sql_server
+
+TRUNCATED = b'{"page": "/sh'
+HOUR_MS = 3_600_000
+TOTAL = "SELECT sum(n) AS n FROM clicks"
+
+
+class Platform:
+    def __init__(self, broker, topic, sql):
+        self.broker, self.topic, self.sql = broker, topic, sql
+
+    def send(self, *values, key=None, partition=0, age_ms=0):
+        """A number is a click with that `n`."""
+        with Producer(self.broker.bootstrap) as producer:
+            for value in values:
+                data = value if isinstance(value, bytes) else json.dumps({"page": "/", "n": value})
+                producer.send(self.topic, data, key=key, partition=partition, timestamp_ms=time.time_ns() // 1_000_000 - age_ms)
+
+    def declare(self, more=""):
+        self.sql.execute(f"CREATE STREAM clicks (page text, n int) WITH (KAFKA_TOPIC = '{self.topic}', FORMAT = 'JSON'{more})")
+
+    def create_view(self, name, query):
+        self.sql.execute(f"CREATE MATERIALIZED VIEW {name} WITH (KAFKA_TOPIC = '{self.topic}-{name}', ENCODING = 'STANDARD') AS {query}")
+
+    def read(self, query):
+        """Return the rows, or the error as text. A right result has no warning."""
+        try:
+            rows = list(result := self.sql.execute(query))
+        except SqlError as error:
+            return str(error)
+        return [*rows, *result.warnings]
+
+    def view(self, name):
+        self.sql.execute(f"REFRESH MATERIALIZED VIEW {name} TIMEOUT 90 SECONDS")
+        return self.read(f"SELECT * FROM {name}")
+
+    def published(self, name):
+        """The last `n` in a view's topic."""
+        return self.read(f'SELECT rowvalue FROM "{self.topic}-{name}" ORDER BY rowoffset DESC LIMIT 1')
+
+    def accept(self, error):
+        """Run the statement that an error prints, and return its offsets."""
+        statement, records = re.search(r"(ALTER \S+ \S+ SKIP UNREADABLE RECORDS \((.*?)\);)", error).groups()
+        self.sql.execute(statement)
+        return records
+
+    def recreate_topic(self):
+        with Admin(self.broker.bootstrap) as admin:
+            admin.delete_topics([self.topic]).all()
+            admin.create_topics({self.topic: NewTopic(2)}).all()
+
+
+@pytest.fixture
+def server(broker, service, tmp_path):
+    with sql_server(broker.bootstrap, tmp_path / "first", service, postgres_port=0) as server:
+        yield server
+
+
+@pytest.fixture
+def platform(broker, server):
+    with connect(server.url, dialect="standard") as sql:
+        yield Platform(broker, broker.create_topic(partitions=2), sql)
+
+
+def test_every_reader_follows_the_statement_that_an_error_prints(platform, broker, service, tmp_path):
+    platform.declare()
+    platform.send(1, TRUNCATED, 2)
+    platform.create_view("total", TOTAL)
+    platform.create_view("doubled", "SELECT 2 * n AS n FROM total")
+    platform.sql.execute("CREATE STREAM copied AS SELECT n FROM clicks")
+
+    errors = [platform.read(TOTAL), platform.view("total"), platform.view("doubled")]
+    eventually(lambda: "SKIP UNREADABLE" in platform.read("SELECT sum(n) FROM copied"), True)
+    errors.append(platform.read("SELECT sum(n) FROM copied"))
+    with pytest.raises(SqlError) as pushed:
+        list(islice(platform.sql.execute("SELECT n FROM clicks EMIT CHANGES"), 2))
+    for error in (*errors, str(pushed.value)):
+        assert "partition 0, offset 1" in error
+        assert "ALTER STREAM clicks SKIP UNREADABLE RECORDS (PARTITION 0 OFFSET 1);" in error
+    assert platform.published("total") != [('{"n":3}',)]
+
+    platform.accept(errors[1])
+
+    assert [platform.read(TOTAL), platform.read("SELECT * FROM total"), platform.view("doubled")] == [[(3,)], [(3,)], [(6,)]]
+    eventually(lambda: platform.read("SELECT sum(n) FROM copied"), [(3,)])
+    assert list(islice(platform.sql.execute("SELECT n FROM clicks EMIT CHANGES"), 2)) == [(1,), (2,)]
+    eventually(lambda: [platform.published("total"), platform.published("doubled")], [[('{"n":3}',)], [('{"n":6}',)]])
+    platform.create_view("later", TOTAL)
+    assert platform.view("later") == [(3,)]
+    with sql_server(broker.bootstrap, tmp_path / "second", service) as second, connect(second.url, dialect="standard") as sql:
+        other = Platform(broker, platform.topic, sql)
+        assert [other.read(TOTAL), other.view("total")] == [[(3,)], [(3,)]]
+
+
+def test_decision_covers_only_its_records(platform):
+    platform.declare()
+    platform.create_view("total", TOTAL)
+    platform.send(1, TRUNCATED)
+    platform.accept(platform.view("total"))
+    platform.send(2, TRUNCATED, partition=1)
+
+    assert "partition 1, offset 1" in platform.read(TOTAL)
+    assert platform.accept(platform.view("total")) == "PARTITION 1 OFFSET 1"
+    assert [platform.read(TOTAL), platform.view("total")] == [[(3,)], [(3,)]]
+
+
+def test_decision_does_not_apply_to_a_recreated_topic(platform):
+    platform.declare()
+    platform.create_view("total", TOTAL)
+    platform.send(1, TRUNCATED)
+    platform.accept(platform.view("total"))
+    assert platform.read(TOTAL) == [(1,)]
+
+    platform.recreate_topic()
+    platform.send(2, TRUNCATED)
+
+    assert "partition 0, offset 1" in platform.read(TOTAL)
+    eventually(lambda: "partition 0, offset 1" in platform.read("SELECT * FROM total"), True)
+    platform.create_view("later", TOTAL)
+    platform.accept(platform.view("later"))
+    assert [platform.read(TOTAL), platform.view("later")] == [[(2,)], [(2,)]]
+
+
+def test_one_statement_accepts_many_records_and_keeps_those_between(platform):
+    count = 3 * SPANS_MAX
+    platform.declare()
+    platform.send(*[TRUNCATED, 1] * count)
+    platform.create_view("total", TOTAL)
+
+    error = platform.view("total")
+    platform.accept(error)
+
+    assert f"skipped: {count}," in error
+    assert [platform.read(TOTAL), platform.view("total")] == [[(count,)], [(count,)]]
+
+
+def test_new_view_follows_more_decisions_than_it_has_spans(platform):
+    count = 3 * SPANS_MAX
+    platform.declare()
+    platform.send(*[TRUNCATED, 1] * count)
+    offsets = ", ".join(f"PARTITION 0 OFFSET {2 * index}" for index in range(count))
+    platform.sql.execute(f"ALTER STREAM clicks SKIP UNREADABLE RECORDS ({offsets})")
+    platform.create_view("total", TOTAL)
+
+    assert platform.view("total") == [(count,)]
+
+
+def test_dirty_stream_skips_counts_and_lists_its_records(platform, server):
+    platform.declare(", ON_ERROR = 'SKIP'")
+    platform.create_view("total", TOTAL)
+    platform.send(1, TRUNCATED, b'{"n": "many"}', 2)
+
+    assert [platform.read(TOTAL), platform.view("total")] == [[(3,)], [(3,)]]
+    with psycopg.connect(f"host=127.0.0.1 port={server.postgres_port} dbname=standard", autocommit=True) as connection:
+        listed = connection.execute("SELECT rowoffset, cause, is_accepted, rowvalue, reason FROM skipped_records.clicks").fetchall()
+    assert [row[:-1] for row in listed] == [(1, "unreadable", True, TRUNCATED), (2, "unreadable", True, b'{"n": "many"}')]
+    assert "truncated" in listed[0][-1]
+    assert platform.read("SELECT count(*) FROM skipped_records.clicks") == [(2,)]
+
+    platform.sql.execute("ALTER STREAM clicks SET (ON_ERROR = 'FAIL')")
+    platform.send(TRUNCATED)
+    assert platform.read("SELECT bool_or(is_accepted) FROM skipped_records.clicks") == [(False,)]
+    assert "partition 0, offset 4" in platform.view("total")
+
+    platform.sql.execute("ALTER STREAM clicks SET (ON_ERROR = 'SKIP')")
+    assert platform.read("SELECT * FROM total") == [(3,)]
+
+
+def test_undeclared_topic_has_its_own_decisions(platform):
+    platform.send(1, TRUNCATED, 2, 4)
+    total = f'SELECT sum(n) AS n, count(*) AS c FROM "{platform.topic}"'
+    platform.create_view("total", total)
+    platform.declare()
+
+    error = platform.read(total)
+    assert f"ALTER TOPIC '{platform.topic}' SKIP UNREADABLE RECORDS (PARTITION 0 OFFSET 1);" in platform.view("total")
+    assert platform.read(f"{total} WHERE rowoffset <> 1") == [(7, 3)]
+    listing = re.search(r"SELECT \* FROM skipped_records\.\S+;", error)[0]
+    assert [row[:2] for row in platform.read(listing)] == [(0, 1)]
+
+    platform.accept(error)
+
+    assert [platform.read(total), platform.view("total")] == [[(7, 3)], [(7, 3)]]
+    assert "ALTER STREAM clicks" in platform.read(TOTAL)
+    platform.sql.execute(f"ALTER TOPIC '{platform.topic}' SET (ON_ERROR = 'SKIP')")
+    platform.send(b"[", 8)
+    assert [platform.read(total), platform.view("total")] == [[(15, 4)], [(15, 4)]]
+
+
+def test_table_keeps_the_earlier_row_of_a_skipped_record(platform):
+    platform.topic += "-compacted"
+    properties = f"KAFKA_TOPIC = '{platform.topic}', VALUE_FORMAT = 'JSON', PARTITIONS = 1"
+    platform.sql.execute(f"CREATE TABLE clicks (k text PRIMARY KEY, n int) WITH ({properties})")
+    platform.send(1, TRUNCATED, key="a")
+    platform.send(TRUNCATED, 2, key="b")
+    platform.create_view("total", TOTAL)
+    platform.create_view("of_b", f"{TOTAL} WHERE k = 'b'")
+    platform.create_view("of_twos", f"{TOTAL} WHERE n = 2")
+
+    assert [platform.read(f"{TOTAL} WHERE k = 'b'"), platform.view("of_b")] == [[(2,)], [(2,)]]
+    assert "ALTER TABLE clicks SKIP UNREADABLE RECORDS (PARTITION 0 OFFSET 1);" in platform.read(TOTAL)
+    assert "partition 0, offset 1" in platform.view("of_twos")
+    assert platform.accept(platform.view("total")) == "PARTITION 0 OFFSET 1"
+    assert [platform.read(TOTAL), platform.view("total")] == [[(3,)], [(3,)]]
+
+
+@pytest.mark.parametrize(
+    ("condition", "is_harmless"),
+    [
+        ("rowtime > now() - interval '15 minutes'", True),
+        ("rowtime BETWEEN now() - interval '15 minutes' AND now() + interval '1 hour'", True),
+        ("rowoffset <> 0", True),
+        ("page = '/'", True),
+        ("rowtime > now() - interval '3 hours'", False),
+        ("rowtime > now() - interval '15 minutes' OR n > 0", False),
+        ("page <> '/other'", False),
+        ("n > 0", False),
+    ],
+)
+def test_record_fails_only_the_results_that_it_could_affect(platform, condition, is_harmless):
+    platform.declare()
+    platform.send(b'{"page": "/old", "n": "many"}', age_ms=2 * HOUR_MS)
+    platform.send(1, 2)
+    platform.create_view("total", f"{TOTAL} WHERE {condition}")
+
+    for result in (platform.read(f"{TOTAL} WHERE {condition}"), platform.view("total")):
+        assert result == [(3,)] if is_harmless else "partition 0, offset 0" in result
+
+
+def test_view_recovers_when_the_clock_has_passed_the_record(platform):
+    platform.declare()
+    platform.create_view("total", f"{TOTAL} WHERE rowtime > now() - interval '1 hour'")
+    platform.send(3)
+    platform.send(TRUNCATED, age_ms=HOUR_MS - 2_000)
+
+    eventually(lambda: platform.view("total"), [(3,)])
+    eventually(lambda: platform.published("total"), [('{"n":3}',)])
+
+
+@pytest.mark.parametrize(
+    ("statement", "message"),
+    [
+        ("ALTER STREAM clicks SKIP UNREADABLE RECORDS (PARTITION 0 OFFSET 1)", "has no record at partition 0, offset 1"),
+        ("ALTER STREAM clicks SKIP UNREADABLE RECORDS (PARTITION 7 OFFSET 0)", "has no record at partition 7"),
+        ("ALTER STREAM clicks SKIP UNREADABLE RECORDS (PARTITION 0 OFFSET 1 TO 0)", "cannot end before its start"),
+        ("ALTER STREAM clicks SET (ON_ERROR = 'IGNORE')", "expected one of SKIP, FAIL"),
+        ("ALTER STREAM clicks SET (PARTITIONS = 2)", "PARTITIONS"),
+        ("ALTER TOPIC missing SET (ON_ERROR = 'SKIP')", "does not exist"),
+        ("ALTER TABLE total SET (ON_ERROR = 'SKIP')", "materialized view cannot be skipped"),
+    ],
+)
+def test_invalid_decision_is_rejected(platform, statement, message):
+    platform.declare()
+    platform.send(1)
+    if "total" in statement:
+        platform.create_view("total", TOTAL)
+
+    with pytest.raises(SqlError, match=message):
+        platform.sql.execute(statement)
