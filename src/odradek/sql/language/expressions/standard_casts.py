@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from odradek.sql.errors import SqlError
 from odradek.sql.language.dialect import Dialect
-from odradek.sql.language.expressions.typed import Constant, Operation, Typed, applied
+from odradek.sql.language.expressions.typed import Applied, Constant, Operation, Typed, applied, call
 from odradek.sql.language.functions.standard import decimals, documents, infinite_dates, intervals, text_forms, timestamps
 from odradek.sql.language.functions.standard.intervals import DAY
 from odradek.sql.language.functions.standard.revisions import FIRST_REVISION, LATEST_REVISION, SECOND_REVISION
@@ -109,6 +109,26 @@ def convert(node: Typed, target: SqlType, dialect: Dialect, revision: int = LATE
     if (function := conversion(node.type, target, dialect, revision)) is None:
         raise SqlError(f"Cannot cast type {type_name(node.type)} to {type_name(target)}.", sqlstate=CANNOT_CAST)
     return applied("CAST", target, function, node)
+
+
+def attempted(step: Callable[[Typed], Typed], value: Typed) -> Typed:
+    """Apply a conversion so that a value which does not fit gives NULL. A type that cannot be converted is still an error."""
+    try:
+        node = step(value)
+    except SqlError as error:
+        if not (isinstance(value, Constant) and isinstance(error.__cause__, ValueError | ArithmeticError)):
+            raise
+        return step(Constant(value.type, None))
+    if node is value or not (isinstance(node, Applied) and isinstance(function := node.operands[0], Constant)):
+        return node
+    return call(node.type, partial(_or_null, function.value), *node.arguments, returns_null=True)
+
+
+def _or_null(function: Callable[..., Any], *values: Any) -> Any:
+    try:
+        return function(*values)
+    except ValueError, ArithmeticError:
+        return None
 
 
 def as_numeric(node: Typed, dialect: Dialect) -> Typed:

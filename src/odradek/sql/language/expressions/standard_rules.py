@@ -10,7 +10,15 @@ from odradek.sql.errors import NotSupported, SqlError, UnknownType
 from odradek.sql.language.expressions import standard_overloads, typed
 from odradek.sql.language.expressions.coercion import common_type
 from odradek.sql.language.expressions.overloads import Resolved
-from odradek.sql.language.expressions.standard_casts import as_numeric, convert, exact_type, known_type, postgres_type, type_for_all
+from odradek.sql.language.expressions.standard_casts import (
+    as_numeric,
+    attempted,
+    convert,
+    exact_type,
+    known_type,
+    postgres_type,
+    type_for_all,
+)
 from odradek.sql.language.expressions.text_order import sampled_operands
 from odradek.sql.language.expressions.time_units import is_time_column, unit_factors
 from odradek.sql.language.expressions.typed import Applied, Constant, Typed, applied, shared
@@ -157,6 +165,8 @@ class StandardRules:
             case ast.SOURCE_CAST, _:
                 hint = "Use double precision or text."
                 raise NotSupported("A cast to real, char, citext or uuid is supported only in ad hoc queries and views.", hint=hint)
+            case ast.TRY_CAST, [operand, template]:
+                return self._try_cast(operand, template)
             case "JSON_ROW", _ if self._functions.kind(name) is None:
                 return self._json_row(list(map(self._check, arguments)))
             case "NULLIF", [left, right]:
@@ -192,6 +202,20 @@ class StandardRules:
             return self._array(target.item, [self._cast(one, target.item) for one in operand.items])
         node = self._check(operand)
         return self._convert(self._as_time(operand, node) if target in _POINTS_IN_TIME else node, target)
+
+    def _try_cast(self, operand: ast.Expression, template: ast.Expression) -> Typed:
+        """Apply the steps of a cast of NULL to the operand. A failure of the operand itself stays an error."""
+        convert: Callable[[Typed], Typed]
+        match template:
+            case ast.Cast(inner, target):
+                value, convert = self._try_cast(operand, inner), lambda node: self._convert(node, target)
+                if target in _POINTS_IN_TIME:
+                    value = self._as_time(operand, value)
+            case ast.FunctionCall(name, (inner, *options)):
+                value, convert = self._try_cast(operand, inner), lambda node: self._apply(name, node, *map(self._check, options))
+            case _:
+                return self._check(operand)
+        return attempted(convert, value)
 
     def _unified(self, expressions: Sequence[ast.Expression], construct: str) -> tuple[SqlType, list[Typed]]:
         sql_type = type_for_all(map(self._check, expressions), construct)

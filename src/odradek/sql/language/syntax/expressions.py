@@ -24,6 +24,10 @@ SOURCE_CAST: Final = "CAST_TO"
 TRUNCATE_EACH: Final = "SOURCE_TRUNCATE_EACH"
 # A cast of a constant to a type that the engine does not know, which may be an enum. The other arguments are the error and its hint.
 UNKNOWN_CAST: Final = "CAST_TO_UNKNOWN"
+# Its arguments are the value, and the same cast of NULL. That way no rule takes it for a cast that can fail.
+TRY_CAST: Final = "TRY_CAST"
+# `value IS JSON kind`. Its arguments are the value, the kind in lower case, and whether the keys must be unique.
+IS_JSON: Final = "IS_JSON"
 
 
 @dataclass(frozen=True)

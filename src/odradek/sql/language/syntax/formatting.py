@@ -50,6 +50,8 @@ def format_expression(expression: e.Expression, quote: Quote = bare) -> str:
             return unit
         case e.Interval(ms, months):
             return f"INTERVAL '{months} MONTHS {ms} MILLISECONDS'" if months else f"INTERVAL '{ms}' MILLISECONDS"
+        case e.FunctionCall(e.TRY_CAST, (operand, e.Cast(e.Literal(), sql_type))):
+            return f"TRY_CAST({text(operand)} AS {sql_type.format(quote)})"
         case e.FunctionCall(name, arguments, distinct):
             inside = "*" if name == "COUNT" and not arguments else listed(arguments)
             return f"{name if name in ('LEFT', 'RIGHT') else quote(name)}({'DISTINCT ' * distinct}{inside})"

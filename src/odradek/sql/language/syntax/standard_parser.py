@@ -12,7 +12,7 @@ from decimal import Decimal
 from typing import Final
 
 from odradek.changes.source_types import SourceType
-from odradek.sql.errors import NotSupported, SqlError, UnknownType
+from odradek.sql.errors import NotSupported, Position, SqlError, UnknownType
 from odradek.sql.language.syntax import expressions as ast
 from odradek.sql.language.syntax.cursor import Cursor
 from odradek.sql.language.syntax.expression_parser import NEGATED, ExpressionParser
@@ -202,13 +202,25 @@ class StandardParser(ExpressionParser):
         cursor = self._cursor
         if (word := cursor.take().key) != "IS":
             return null_test(left, is_negated=word == "NOTNULL")
-        is_negated, word = cursor.accept("NOT"), cursor.one_of("NULL", "DISTINCT", "TRUE", "FALSE", "UNKNOWN")
+        is_negated, word = cursor.accept("NOT"), cursor.one_of("NULL", "DISTINCT", "TRUE", "FALSE", "UNKNOWN", "JSON")
+        if word == "JSON":
+            test = self._json_test(left)
+            return ast.Not(test) if is_negated else test
         if word in ("NULL", "UNKNOWN"):
             return null_test(left if word == "NULL" else ast.Not(left), is_negated=is_negated)
         if word == "DISTINCT":
             cursor.expect("FROM")
             return self.forms.comparison(f"IS {'NOT ' * is_negated}DISTINCT FROM", left, self._value(_COMPARISON))
         return ast.Comparison(f"IS {'NOT ' * (not is_negated)}DISTINCT FROM", left, Literal(word == "TRUE", t.BOOLEAN))
+
+    def _json_test(self, value: Expression) -> Expression:
+        cursor = self._cursor
+        kind = cursor.take().key if cursor.peek().key in ("VALUE", "SCALAR", "ARRAY", "OBJECT") else "VALUE"
+        has_unique_keys = cursor.accept("WITH", "UNIQUE")
+        if has_unique_keys or cursor.accept("WITHOUT", "UNIQUE"):
+            cursor.accept("KEYS")
+        arguments = value, Literal(kind.lower(), t.STRING), Literal(has_unique_keys, t.BOOLEAN)
+        return self._labelled(FunctionCall(ast.IS_JSON, arguments, position=value.position), "?column?", is_kept=False)
 
     def _membership(self, left: Expression, *, is_negated: bool) -> Expression:
         cursor = self._cursor
@@ -363,6 +375,8 @@ class StandardParser(ExpressionParser):
             result = self._cast(operand)
             cursor.expect(")")
             return result
+        if cursor.accept(ast.TRY_CAST, "("):
+            return self._try_cast(token.position)
         if token.key == "ARRAY" and self._at_subquery(1):
             cursor.take()
             return self._labelled(replace(array_of(self._subquery(), self.forms), position=token.position), "array")
@@ -374,6 +388,17 @@ class StandardParser(ExpressionParser):
             raise cursor.error("A time of day with a zone is not supported", "Use LOCALTIME.")
         cursor.accept("PG_CATALOG", ".")
         return super()._primary()
+
+    def _try_cast(self, position: Position) -> Expression:
+        """A stored definition can have the form with two arguments."""
+        cursor, operand = self._cursor, self._boolean()
+        template = self._boolean() if cursor.one_of("AS", ",") == "," else self._cast(Literal(None, None))
+        cursor.expect(")")
+        if isinstance(template, FunctionCall) and template.name in (ast.SOURCE_CAST, ast.UNKNOWN_CAST):
+            raise NotSupported("TRY_CAST to this type is not supported.", position, "Use double precision or text, and cast its result.")
+        label, is_kept = self._label(operand)
+        call = FunctionCall(ast.TRY_CAST, (operand, template), position=position)
+        return self._labelled(call, label if is_kept else self._label(template)[0], is_kept=is_kept)
 
     def _clock(self) -> Expression:
         cursor, token = self._cursor, self._cursor.take()

@@ -17,6 +17,7 @@ from odradek.sql.language.functions.standard import (  # noqa: F401
     json_changes,
     json_members,
     json_paths,
+    json_tests,
     library,
     number_templates,
     patterns,
