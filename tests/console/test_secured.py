@@ -96,6 +96,15 @@ def signed_in(url, user, password):
     return session
 
 
+def test_acl_for_a_group_is_rejected(secured):
+    admin = signed_in(secured.url, "admin", secured.password)
+    acl = {"principal": "Group:temps", "permission": "deny", "operation": "read", "resource": "topic", "pattern": "literal", "name": "a"}
+
+    response = admin.post("security/acls/create", acl)
+
+    assert (response.status_code, "would match no client" in response.text) == (400, True)
+
+
 def test_acl_page_warns_of_write_on_all_topics(secured):
     admin = signed_in(secured.url, "admin", secured.password)
     acl = {"principal": "User:loader", "permission": "allow", "operation": "write", "resource": "topic", "pattern": "literal", "name": "*"}

@@ -17,7 +17,7 @@ from odradek.client.admin.core.credential_calls import MECHANISM_BY_NAME
 from odradek.client.admin.core.quota_calls import QuotaEntity
 from odradek.client.errors import BrokerError, ClientError, MechanismNotSupported
 from odradek.controller.topic_names import topic_name_complaint
-from odradek.security.acl import WILDCARD, Acl, AclOperation, PatternType, Permission, ResourceKind
+from odradek.security.acl import WILDCARD, Acl, AclOperation, PatternType, Permission, ResourceKind, principal_mistake
 from odradek.security.escalation import escalation_warning
 from odradek.security.quota_keys import USER
 from odradek.security.quota_sentences import number, subject
@@ -127,11 +127,8 @@ def plan_acls(plan: Plan, cluster: Cluster, folder: Folder) -> None:
 
 def acl_mistake(acl: Acl) -> str | None:
     """Brokers accept these, and a denial that matches nothing fails open."""
-    kind, _, name = acl.principal.partition(":")
-    if (kind != "User" and kind.strip().lower() == "user") or name != name.strip():
-        return "write the principal as User:NAME, without spaces"
-    if name != WILDCARD and name.endswith(WILDCARD):
-        return "a principal cannot be a prefix"
+    if mistake := principal_mistake(acl.principal):
+        return mistake
     if acl.pattern is PatternType.PREFIXED and acl.name.endswith(WILDCARD):
         return "use either * or `pattern: prefixed`"
     return topic_name_complaint(acl.name) if acl.resource is ResourceKind.TOPIC and acl.name != WILDCARD else None

@@ -183,7 +183,7 @@ class StandbyStatus:
     trimmed_topics: tuple[str, ...] = ()
     # Whether `odradek cluster fork` has made this cluster. The forks of 0.6.0 do not report that.
     is_fork: bool = False
-    # Whether the queried broker would store a link's password in clear text, because it lacks the `cryptography` package.
+    # Whether the queried broker rejects a link with a password, because it lacks the `cryptography` package.
     lacks_encryption: bool = False
     # None if the broker is of a release without continuous backups.
     backups: tuple[BackupStatus, ...] | None = None

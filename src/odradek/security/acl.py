@@ -146,6 +146,18 @@ class AclFilter:
         )
 
 
+def principal_mistake(principal: str) -> str | None:
+    """Why no client can have this principal, or None. Brokers store such an ACL, and a denial that matches nothing fails open."""
+    kind, _, name = principal.partition(":")
+    if kind.strip().lower() != "user":
+        return f"every client is User:NAME, and brokers know no principals of the type {kind}, so create an ACL for each user"
+    if kind != "User" or not name or name != name.strip():
+        return "write the principal as User:NAME, without spaces"
+    if name != WILDCARD and name.endswith(WILDCARD):
+        return "a principal cannot be a prefix"
+    return None
+
+
 _PATTERNS_OF: Final[Mapping[PatternType, frozenset[PatternType]]] = {
     pattern: frozenset({pattern, PatternType.ANY, PatternType.MATCH}) for pattern in (PatternType.LITERAL, PatternType.PREFIXED)
 }

@@ -9,6 +9,7 @@ from odradek.base.clock import ManualClock
 from odradek.base.errors import SettingError
 from odradek.broker.authentication import token_keys
 from odradek.broker.authentication.login_rules import ListenerLogins
+from odradek.config.broker.own_settings import OWN_SETTINGS
 from odradek.config.broker.security_support import SIGNED_TOKEN_HANDLERS, UNSIGNED_TOKEN_HANDLER
 from odradek.config.broker.table import BROKER_SETTINGS
 from odradek.config.settings import Settings
@@ -25,7 +26,7 @@ CLAIMS = {"sub": "anna", "exp": int(time.time()) + 86_400}
 def listener(given):
     """Return a function that tells whether the listener accepts a token."""
     common = {"listener.security.protocol.map": "CLIENTS:SASL_PLAINTEXT", "sasl.enabled.mechanisms": "OAUTHBEARER"}
-    settings = Settings.of(BROKER_SETTINGS, common | given)
+    settings = Settings.of({**BROKER_SETTINGS, **OWN_SETTINGS}, common | given)
     rules = ListenerLogins(
         lambda: settings, lambda *_: None, lambda *_: None, ManualClock(), lambda work: work(), lambda *_: None
     ).rules_of("CLIENTS")
@@ -51,6 +52,16 @@ def test_keys_issuer_and_audience_apply_under_every_prefix(keys, prefix):
     assert not accepts(signed(iss="provider", aud="payroll"))
     assert not accepts(signed(iss="other", aud="kafka"))
     assert not accepts(token(CLAIMS | {"iss": "provider", "aud": "kafka"}))
+
+
+@pytest.mark.parametrize("name", ["admin", "node"])
+def test_token_cannot_name_a_built_in_user(keys, tmp_path, name):
+    given = {"sasl.oauthbearer.jwks.endpoint.url": keys}
+    with_built_in_users = listener(given | {"odradek.cluster.secret.folder": str(tmp_path)})
+
+    assert with_built_in_users(signed())
+    assert not with_built_in_users(signed(sub=name))
+    assert listener(given)(signed(sub=name))
 
 
 def test_token_with_an_audience_is_rejected_if_none_is_expected(keys):

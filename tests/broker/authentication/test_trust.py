@@ -108,3 +108,9 @@ def test_truststore_password_without_a_truststore_does_not_fall_back_to_the_syst
         of_node(ssl_truststore_password="secret")
     with pytest.raises(SettingError, match=r"needs both ssl\.truststore\.location"):
         listener_context(settings(**INLINE, ssl_client_auth="required", ssl_truststore_password="secret"), "SSL")
+
+
+@pytest.mark.parametrize("client_auth", ["required", "requested"])
+def test_client_certificates_need_a_truststore(client_auth):
+    with pytest.raises(SettingError, match=r"no truststore.*set ssl\.truststore\.location"):
+        listener_context(settings(**INLINE, ssl_client_auth=client_auth), "SSL")

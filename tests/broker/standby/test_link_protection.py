@@ -22,6 +22,7 @@ from tests.broker.standby.pair import Pair, promote, restart, values_in, write
 from tests.broker.standby.test_security import AUTHORIZER, LINK_PROPERTIES, USERS_PORT, following, link_settings, secured
 from tests.simulator.machine.disk import SimulatedDisk
 from tests.simulator.standby.workload import create_all
+from tests.support.node_in_process import NodeInProcess
 
 KEY = {"delegation.token.secret.key": "the key of west"}
 NO_LINK = {"odradek.standby.of": ""}
@@ -55,12 +56,22 @@ def test_link_is_encrypted_and_still_stops_the_old_primary(is_configured):
     pair.run(scenario)
 
 
+def test_node_without_cryptography_does_not_start_with_a_password_in_its_link(monkeypatch):
+    monkeypatch.setattr(link_protection, "find_spec", lambda _: None)
+    given = secured("west") | following(LINK_PROPERTIES)
+
+    with pytest.raises(SettingError, match=r"clear text.*Install odradek\[security\]"), NodeInProcess(given):
+        pass
+
+
 def test_clear_link_is_reported_and_encrypted_once_every_broker_can(monkeypatch):
     pair = Pair(east=secured("east"), west=secured("west") | following(LINK_PROPERTIES))
 
     async def scenario():
         with monkeypatch.context() as patch:
+            # Earlier releases stored such a link.
             patch.setattr(link_protection, "find_spec", lambda _: None)
+            patch.setattr(link_protection, "protected_new_link", protected)
             await pair.start()
             assert "in clear text" in (await pair.west.catch_up()).warnings[0]
         await restart(pair.west, {})

@@ -200,7 +200,14 @@ def test_caller_cannot_prune_itself(platform, topics, team):
 
 @pytest.mark.parametrize(
     "fields",
-    [{"principal": "user:a"}, {"principal": "User: a"}, {"principal": "User:a*"}, {"topic": "a,b"}, {"topic": "a*", "pattern": "prefixed"}],
+    [
+        {"principal": "Group:a"},
+        {"principal": "user:a"},
+        {"principal": "User: a"},
+        {"principal": "User:a*"},
+        {"topic": "a,b"},
+        {"topic": "a*", "pattern": "prefixed"},
+    ],
 )
 def test_acl_that_cannot_match_is_rejected(platform, tmp_path, fields):
     entry = {"principal": "User:a", "topic": "a", "operations": "All", "permission": "deny", **fields}

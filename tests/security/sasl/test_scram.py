@@ -62,7 +62,7 @@ def test_example_of_the_standard_is_answered_as_it_stands_there() -> None:
     outcome = node.step(b"c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=", 0)
 
     assert challenge == Challenge(b"r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096")
-    assert outcome == Accepted(user="user", data=b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=")
+    assert outcome == Accepted(user="user", data=b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=", is_outdated=outcome.is_outdated)
 
 
 @pytest.mark.parametrize("message", [b"", b"p=tls-unique,,n=anna,r=x", b"n,,n=,r=x", b"n,a=bob,n=anna,r=x", b"n,,n=anna,r="])

@@ -19,7 +19,6 @@ from odradek.mirror.metrics import problems
 from odradek.protocol.standby import StandbyStatus
 from odradek.services.cluster_role import is_lossless_between
 from odradek.services.state_topics import READING
-from odradek.standby.link_warnings import CLEAR_CREDENTIALS
 from odradek.testing import Kafka
 from tests.mirror.identical import Link
 from tests.mirror.mirrored import SMALL, mirroring
@@ -325,7 +324,7 @@ def test_mirror_of_a_standby_copies_only_while_that_cluster_is_the_primary(clust
         eventually(lambda: [record.value for record in outside.topic("orders").records()], [b"first"])
 
 
-def test_rejoin_warns_before_it_stores_a_password_in_clear_text(clusters, monkeypatch):
+def test_rejoin_rejects_a_password_that_it_would_store_in_clear_text(clusters, monkeypatch):
     east, _ = clusters
     output_of("context", "add", "keyed", "-b", east.bootstrap, "--set", "ssl.key.password=secret")
     assert "clear text" not in run_line("odradek standby rejoin keyed --context west --dry-run").err
@@ -334,4 +333,4 @@ def test_rejoin_warns_before_it_stores_a_password_in_clear_text(clusters, monkey
     assert "clear text" not in run_line("odradek standby rejoin east --context west --dry-run").err
     assert "Install odradek[security]" in run_line("odradek standby rejoin keyed --context west --dry-run").err
     ran = run_line("odradek standby rejoin keyed --context west --yes")
-    assert (ran.code, f"warning: {CLEAR_CREDENTIALS}" in ran.err) == (0, True), ran
+    assert (ran.code, "would be stored in clear text" in ran.err) == (1, True), ran

@@ -15,7 +15,7 @@ from odradek.broker.authentication.login_modules import jaas_name, login_options
 from odradek.broker.authentication.sasl_gate import CallLater, LoginRules
 from odradek.broker.authentication.token_validation import OAUTHBEARER, TokenValidators
 from odradek.config.broker.listeners import security_protocols
-from odradek.config.broker.own_settings import PLAIN_ACCEPTS_SCRAM_USERS
+from odradek.config.broker.own_settings import CLUSTER_SECRET_FOLDER, PLAIN_ACCEPTS_SCRAM_USERS
 from odradek.config.broker.table import (
     CONNECTION_FAILED_AUTHENTICATION_DELAY_MS,
     CONNECTIONS_MAX_REAUTH_MS,
@@ -25,6 +25,7 @@ from odradek.config.broker.table import (
     SOCKET_REQUEST_MAX_BYTES,
 )
 from odradek.config.settings import Settings
+from odradek.security.sasl.built_in_users import WithoutBuiltInUsers
 from odradek.security.sasl.exchange import Mechanism
 from odradek.security.sasl.plain import PlainExchange, VerifyRevocable, passwords_of
 from odradek.security.sasl.scram import ScramExchange, TokenCredential
@@ -125,6 +126,7 @@ class ListenerLogins:
         sessions = {name: settings.of_listener(listener_name, CONNECTIONS_MAX_REAUTH_MS, name) for name in names}
         return LoginRules(
             mechanisms={name: self._mechanism(settings, listener_name, name) for name in names},
+            plain_passwords=passwords_of(login_options(settings, listener_name, PLAIN)) if PLAIN in names else {},
             session_ms_max={name: lifetime_ms for name, lifetime_ms in sessions.items() if lifetime_ms > 0},
             failure_delay_ms=settings[CONNECTION_FAILED_AUTHENTICATION_DELAY_MS],
             frame_size_max=settings[SOCKET_REQUEST_MAX_BYTES],
@@ -142,9 +144,9 @@ class ListenerLogins:
             users, tokens = partial(self._find_credential, name), partial(self._find_token, name)
             return lambda: ScramExchange(name, users, secrets.token_urlsafe(SECRET_SIZE), secret, tokens)
         if name == OAUTHBEARER:
-            return self._validators.mechanism(settings, listener_name)
+            return _external(settings, self._validators.mechanism(settings, listener_name))
         if name == GSSAPI:
-            return _kerberos(settings, listener_name, options)
+            return _external(settings, _kerberos(settings, listener_name, options))
         passwords = passwords_of(options)
         has_scram_users = settings[PLAIN_ACCEPTS_SCRAM_USERS] and _is_for_clients_with_tls(settings, listener_name)
         if not passwords and not has_scram_users:
@@ -152,7 +154,19 @@ class ListenerLogins:
                 f"PLAIN has no users on listener {listener_name}: give each user a password with "
                 f'{jaas_name(listener_name, name)}=PlainLoginModule required user_anna="...";'
             )
-        return partial(PlainExchange, passwords, self._stored if has_scram_users else None, self._verify_revocable)
+        stored = self._stored if has_scram_users else None
+        return partial(PlainExchange, passwords, stored, self._verify_revocable, partial(self._plain_passwords, listener_name))
+
+    def _plain_passwords(self, listener_name: str) -> Mapping[str, str]:
+        rules = self.rules_of(listener_name)
+        return {} if rules is None else rules.plain_passwords
+
+
+def _external(settings: Settings, mechanism: Mechanism) -> Mechanism:
+    """Restrict a mechanism whose user names come from an outside system. Only a cluster with a cluster secret has built-in users."""
+    if not settings[CLUSTER_SECRET_FOLDER]:
+        return mechanism
+    return lambda: WithoutBuiltInUsers(mechanism())
 
 
 def _is_for_clients_with_tls(settings: Settings, listener_name: str) -> bool:

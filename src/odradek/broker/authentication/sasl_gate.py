@@ -2,7 +2,8 @@
 
 `security.sasl.login` makes the decisions, and this module applies them to a connection. A failure is reported after a delay, which slows
 down password guessing. After authentication, frames go directly to the dispatcher, unless the session expires (`connections.max.reauth.ms`,
-or a token's lifetime) or can be revoked. Listeners without SASL bypass this module.
+or a token's lifetime) or can be revoked. A timer closes the connection of a deleted user or a replaced password, so that this costs a
+request nothing, and also ends an idle connection or a waiting fetch. Listeners without SASL bypass this module.
 """
 
 from __future__ import annotations
@@ -26,6 +27,8 @@ log = logging.getLogger(__name__)
 LOGIN_INTERVAL_MS_MIN: Final = 1_000
 # How often a postponed message is processed again.
 RETRY_S: Final = 0.05
+# How often a connection's credential is compared with the current one.
+CREDENTIAL_CHECK_S: Final = 10.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,6 +37,8 @@ class LoginRules:
 
     mechanisms: dict[str, Mechanism]
     session_ms_max: dict[str, int] = field(default_factory=dict)
+    # The users of the JAAS entry for PLAIN.
+    plain_passwords: dict[str, str] = field(default_factory=dict, repr=False)
     failure_delay_ms: int = 100
     # The frame size limit after authentication.
     frame_size_max: int = 100 << 20
@@ -77,6 +82,7 @@ class _Client:
         "_ends_at_ms",
         "_handler",
         "_is_revoked",
+        "_is_watched",
         "_logged_in_at_ms",
         "_login",
         "_rules",
@@ -91,6 +97,7 @@ class _Client:
         self._call_later = call_later
         self._session: Session | None = None
         self._is_revoked: Callable[[], bool] | None = None
+        self._is_watched = False
         self._logged_in_at_ms = 0
         self._ends_at_ms = 0
         self._begin_login()
@@ -134,7 +141,23 @@ class _Client:
             self._logged_in_at_ms = now_ms
             self._ends_at_ms = now_ms + session.ends_at_ms - self._clock.now_ms()
             connection.handler = self._on_session_frame
+        if session.is_outdated is not None and not self._is_watched:
+            self._is_watched = True
+            self._schedule_credential_check(connection)
         connection.send(outcome.data)
+
+    def _schedule_credential_check(self, connection: FrameConnection) -> None:
+        self._call_later(CREDENTIAL_CHECK_S, partial(self._check_credential, connection))
+
+    def _check_credential(self, connection: FrameConnection) -> None:
+        session = self._session
+        if connection.close_reason is not None or session is None:
+            return
+        if session.is_outdated is not None and session.is_outdated(self._clock.now_ms()):
+            credential = "delegation token" if session.is_by_token else "password"
+            connection.close(f"the {credential} of {session.principal} is no longer valid")
+        else:
+            self._schedule_credential_check(connection)
 
     def _on_session_frame(self, connection: FrameConnection, data: bytes, start: int, end: int) -> None:
         """Handle a frame of an authenticated client whose session expires (KIP-368)."""

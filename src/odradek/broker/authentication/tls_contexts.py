@@ -63,6 +63,11 @@ def listener_context(settings: Settings, listener_name: str) -> tuple[ssl.SSLCon
     wanted = _CLIENT_AUTHENTICATION[_client_authentication(settings, listener_name)]
     trusted = trust_store(settings, listener_name)
     if wanted is not ssl.CERT_NONE:
+        if trusted is None:
+            raise SettingError(
+                f"Listener {listener_name} has {SSL_CLIENT_AUTH.name}, but no truststore, so it would accept the certificates of every "
+                "public CA: set ssl.truststore.location to the CA that signs your clients' certificates"
+            )
         _trust(context, trusted)
     context.verify_mode = wanted
     return context, (own, trusted)

@@ -70,9 +70,9 @@ def exchange_link_key(node: Node, query: Json) -> Json:
 
 
 def stored_settings(node: Node, link: StandbyLink) -> dict[str, str]:
-    """The settings of a link, without its passwords if this node can protect them. Raises RequestRefused."""
+    """The settings of a link, without its passwords. Raises RequestRefused."""
     try:
-        protected = link_protection.protected(link, node.configuration.static, node.open_standby().parts.link_keys)
+        protected = link_protection.protected_new_link(link, node.configuration.static, node.open_standby().parts.link_keys)
         protected.check()
         return dict(protected.settings)
     except SettingError as error:

@@ -8,8 +8,8 @@ Suppose `west` follows `east` with the context of east's `admin`. There are thre
   that setting in the security folder, and all nodes have the same.
 - A cluster without that setting generates a key (`link_keys.py`). It warns that its data directories have that key.
 
-Without the `cryptography` package, a node stores the link as it is, as 0.6.0 did. `odradek standby rejoin` warns of that first, and
-the status warns for as long as it lasts (`standby/link_warnings.py`).
+Without the `cryptography` package, a node rejects a new link with a password. A link that is already stored in clear text keeps
+working, and the status warns until it is encrypted (`standby/link_warnings.py`).
 """
 
 from __future__ import annotations
@@ -72,6 +72,17 @@ def protected(link: StandbyLink, node: Settings, keys: LinkKeys) -> StandbyLink:
     # The other settings are authenticated too, so that the passwords cannot be moved to a link without TLS.
     encrypted = _cipher(key).encrypt(_encoded(secrets), [_encoded(public)])
     return StandbyLink(link.servers, {**public, ENCRYPTED: base64.b64encode(encrypted).decode()})
+
+
+def protected_new_link(link: StandbyLink, node: Settings, keys: LinkKeys) -> StandbyLink:
+    """Like `protected`, for a link that an operator supplies. Raises SettingError if its credentials would stay in clear text."""
+    stored = protected(link, node, keys)
+    if stored.has_clear_credentials:
+        raise SettingError(
+            "the credentials for the other cluster would be stored in clear text, because this node lacks the cryptography package. "
+            "Install odradek[security] on every node, and restart it"
+        )
+    return stored
 
 
 def replacement(stored: StandbyLink | None, configured: StandbyLink, node: Settings, keys: LinkKeys) -> StandbyLink:

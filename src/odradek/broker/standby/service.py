@@ -77,7 +77,7 @@ class StandbyService:
         if link is not None:
             link.check()
             require_protection(link, self.parts.configuration.static)
-            link_protection.protected(link, self.parts.configuration.static, self.parts.link_keys).check()
+            link_protection.protected_new_link(link, self.parts.configuration.static, self.parts.link_keys).check()
             self.parts.controller.after_activation = partial(self._configured_records, link)
 
     def _configured_records(self, link: StandbyLink) -> list[MetadataRecord]:

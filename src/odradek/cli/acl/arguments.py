@@ -62,7 +62,11 @@ def add_who_arguments(parser: argparse.ArgumentParser, *, is_required: bool) -> 
     names = parser.add_mutually_exclusive_group(required=is_required)
     names.add_argument("--user", dest="principal", action=_LastValue, type=_user, metavar="NAME", help="the user; '*' means all users")
     names.add_argument(
-        "--principal", action=_LastValue, type=acl_principal, metavar="TYPE:NAME", help="a principal of a type other than User"
+        "--principal",
+        action=_LastValue,
+        type=acl_principal,
+        metavar="TYPE:NAME",
+        help="a principal such as User:alice",
     )
     parser.add_argument("--host", action=_LastValue, type=acl_host, metavar="ADDRESS", help="only from this IP address or CIDR range")
 

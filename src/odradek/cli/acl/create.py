@@ -9,7 +9,7 @@ from odradek.cli.acl.arguments import add_action_arguments, add_who_arguments, e
 from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, is_wanted, not_wanted
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.client.admin.admin_client import AdminClient
-from odradek.security.acl import OPERATIONS, WILDCARD, Acl, Permission
+from odradek.security.acl import OPERATIONS, WILDCARD, Acl, Permission, principal_mistake
 from odradek.security.escalation import escalation_warning
 from odradek.security.sentences import sentence, thing
 
@@ -24,6 +24,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(options: argparse.Namespace) -> int:
     entries = entries_of(options)
+    if mistake := principal_mistake(options.principal):
+        raise CommandFailed(f"an ACL for {options.principal} would match no client", help_line=mistake, code=ExitCode.WRONG_USAGE)
     for warning in set(map(escalation_warning, entries)) - {None}:
         print(f"warning: {warning}", file=sys.stderr)
 

@@ -7,8 +7,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import sys
-from typing import Final
 
 from odradek.base.units import age_text
 from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, is_wanted, not_wanted
@@ -21,11 +19,6 @@ from odradek.cli.standby.status import copying_step, halted
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.errors import CredentialsRejected
 from odradek.protocol.standby import StandbyStatus
-
-_CLEAR_PASSWORD: Final = (
-    "this cluster stores the context's password in clear text, in its metadata and its backups, because it lacks the cryptography package. "
-    "Install odradek[security] on every node and restart it. If the password is stored by then, also change it"
-)
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -53,8 +46,6 @@ def run(options: argparse.Namespace) -> int:
         if not is_following or own.is_halted:
             plan += " The records that only this cluster has are moved from its topics to files."
         await admin.standby.follow(link.servers, link.settings, is_dry_run=True)
-        if own.lacks_encryption and link.has_clear_credentials:
-            print(f"warning: {_CLEAR_PASSWORD}", file=sys.stderr)
         if options.dry_run:
             return Report(notes=[plan, "dry run: nothing was changed"])
         if not is_wanted(options, f"{plan}\nRejoin?"):

@@ -1,4 +1,4 @@
-"""`odradek user password`: changes an existing user's password. Authenticated connections stay open."""
+"""`odradek user password`: changes an existing user's password. Brokers close the connections of the old one."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def run(options: argparse.Namespace) -> int:
         mechanisms = [one for one in chosen_mechanisms(options) if one in present or options.mechanism is not None]
         if not options.dry_run:
             password = given_password(options, name)
-            if not is_wanted(options, f"Clients of {name} will no longer be able to authenticate with the old password. Change it?"):
+            if not is_wanted(options, f"Clients of {name} with the old password will lose their connections. Change it?"):
                 return not_wanted()
             await admin.users.set_password(name, password, mechanism=mechanisms)
         rows = credential_rows(name, dict.fromkeys(mechanisms, ITERATIONS_DEFAULT), "would be changed" if options.dry_run else "changed")

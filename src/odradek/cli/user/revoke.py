@@ -1,4 +1,4 @@
-"""`odradek user revoke`: ends all of a user's access. Kafka keeps ACLs, delegation tokens and open connections when a user is deleted."""
+"""`odradek user revoke`: ends all of a user's access. Deleting a user alone keeps its ACLs and delegation tokens."""
 
 from __future__ import annotations
 

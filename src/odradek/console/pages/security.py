@@ -14,7 +14,17 @@ from odradek.client.admin.core.quota_calls import QuotaEntity, entity
 from odradek.console.errors import Failure
 from odradek.console.http.fields import Fields
 from odradek.console.http.page import Change, Page, Routes, option
-from odradek.security.acl import CLUSTER_NAME, WILDCARD, Acl, AclFilter, AclOperation, PatternType, Permission, ResourceKind
+from odradek.security.acl import (
+    CLUSTER_NAME,
+    WILDCARD,
+    Acl,
+    AclFilter,
+    AclOperation,
+    PatternType,
+    Permission,
+    ResourceKind,
+    principal_mistake,
+)
 from odradek.security.authorizer import Authorizer, Reason
 from odradek.security.escalation import RISK, escalated_principals, remedy
 from odradek.security.sentences import action, sentence, thing, who
@@ -184,6 +194,8 @@ def _test(page: Page, entries: Sequence[Acl]) -> tuple[str, str, str, str]:
 @routes.action("/security/acls/create")
 def create_acl(page: Page) -> Change:
     acl = _acl_of(page.form)
+    if mistake := principal_mistake(acl.principal):
+        raise Failure(f"An ACL for {acl.principal} would match no client", f"{mistake[0].upper()}{mistake[1:]}.")
 
     async def run() -> str:
         await page.admin.acls.create([acl])

@@ -10,6 +10,9 @@ from typing import Protocol
 
 from odradek.base.quick_dataclass import dataclass
 
+# Takes the current time, and returns whether a session's password or delegation token has been deleted, replaced or expired.
+OutdatedCheck = Callable[[int], bool]
+
 
 @dataclass(frozen=True, slots=True)
 class Challenge:
@@ -22,7 +25,8 @@ class Challenge:
 class Accepted:
     """Authentication succeeded. `user` has no `User:` prefix. `valid_until_ms` is set if the credential expires.
 
-    `is_revoked` is set if the credential can become invalid before then.
+    The checks are set if the credential can become invalid before then. `is_revoked` is cheap enough for every request, and
+    `is_outdated` is called periodically.
     """
 
     user: str
@@ -30,6 +34,7 @@ class Accepted:
     is_by_token: bool = False
     valid_until_ms: int | None = None
     is_revoked: Callable[[], bool] | None = None
+    is_outdated: OutdatedCheck | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

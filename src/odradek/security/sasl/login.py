@@ -23,7 +23,7 @@ from odradek.protocol.message import Message
 from odradek.protocol.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
 from odradek.protocol.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
 from odradek.security.client_identity import USER_TYPE
-from odradek.security.sasl.exchange import Accepted, Challenge, Exchange, Mechanism, Postponed, Rejected
+from odradek.security.sasl.exchange import Accepted, Challenge, Exchange, Mechanism, OutdatedCheck, Postponed, Rejected
 
 # After this handshake version, SASL messages have no request header.
 BARE_HANDSHAKE_VERSION: Final = 0
@@ -40,6 +40,7 @@ class Session:
     is_by_token: bool = False
     ends_at_ms: int | None = None
     is_revoked: Callable[[], bool] | None = None
+    is_outdated: OutdatedCheck | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,6 +150,7 @@ class Login:
             is_by_token=step.is_by_token,
             ends_at_ms=None if lifetime_ms is None else now_ms + lifetime_ms,
             is_revoked=step.is_revoked,
+            is_outdated=step.is_outdated,
         )
         return LoggedIn(_answer(step.data, header, lifetime_ms or 0), session)
 

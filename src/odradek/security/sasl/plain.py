@@ -6,7 +6,7 @@ import hmac
 from collections.abc import Callable, Mapping
 from typing import Final, final
 
-from odradek.security.sasl.exchange import Accepted, Postponed, Rejected, Step
+from odradek.security.sasl.exchange import Accepted, OutdatedCheck, Postponed, Rejected, Step
 from odradek.security.sasl.stored_passwords import PasswordCheck, StoredPasswords
 
 USER_PREFIX: Final = "user_"
@@ -23,13 +23,18 @@ def passwords_of(options: Mapping[str, str]) -> dict[str, str]:
 
 @final
 class PlainExchange:
-    """One authentication, which takes a single message."""
+    """One authentication, which takes a single message. `passwords_now` returns the JAAS entry's passwords after a dynamic change."""
 
-    __slots__ = ("_check", "_password_by_user", "_stored", "_verify_revocable")
+    __slots__ = ("_check", "_password_by_user", "_passwords_now", "_stored", "_verify_revocable")
 
     def __init__(
-        self, password_by_user: Mapping[str, str], stored: StoredPasswords | None = None, verify_revocable: VerifyRevocable | None = None
+        self,
+        password_by_user: Mapping[str, str],
+        stored: StoredPasswords | None = None,
+        verify_revocable: VerifyRevocable | None = None,
+        passwords_now: Callable[[], Mapping[str, str]] | None = None,
     ) -> None:
+        self._passwords_now = passwords_now
         self._password_by_user = password_by_user
         self._stored = stored
         self._verify_revocable = verify_revocable
@@ -48,6 +53,7 @@ class PlainExchange:
         # Compare for unknown users too, so that timing does not reveal which users exist.
         is_right: bool | None = hmac.compare_digest(self._password_by_user.get(user, "").encode(), password.encode())
         is_revoked = None
+        is_outdated = self._outdated_check(user) if is_right else None
         if not is_right and self._verify_revocable is not None:
             is_revoked = self._verify_revocable(user, password)
             is_right = is_revoked is not None
@@ -55,6 +61,7 @@ class PlainExchange:
             if self._check is None or self._check[0] != message:
                 self._check = message, self._stored.check(user, password)
             is_right = self._check[1]()
+            is_outdated = self._stored.outdated_check(user)
         if is_right is None:
             return Postponed()
         self._check = None
@@ -62,4 +69,11 @@ class PlainExchange:
             return Rejected(reason="Authentication failed: Invalid username or password", user=user)
         if acting_for not in ("", user):
             return Rejected(reason="Authentication failed: Client requested an authorization id that is different from username", user=user)
-        return Accepted(user=user, is_revoked=is_revoked)
+        return Accepted(user=user, is_revoked=is_revoked, is_outdated=is_outdated)
+
+    def _outdated_check(self, user: str) -> OutdatedCheck | None:
+        passwords_now = self._passwords_now
+        if passwords_now is None:
+            return None
+        password = self._password_by_user[user]
+        return lambda now_ms: passwords_now().get(user) != password

@@ -135,9 +135,23 @@ class ScramExchange:
             if self._is_proven(credential, signed, proof):
                 data = b"v=" + base64.b64encode(hmac.digest(credential.server_key, signed, self._digest))
                 if token is None:
-                    return Accepted(user=self._user, data=data)
-                return Accepted(user=token.owner, data=data, is_by_token=True, valid_until_ms=token.expires_ms, is_revoked=is_revoked)
+                    return Accepted(user=self._user, data=data, is_outdated=self._has_password_changed)
+                return Accepted(
+                    user=token.owner,
+                    data=data,
+                    is_by_token=True,
+                    valid_until_ms=token.expires_ms,
+                    is_revoked=is_revoked,
+                    is_outdated=self._has_token_ended,
+                )
         return self._refused()
+
+    def _has_password_changed(self, now_ms: int) -> bool:
+        return self._find(self._user) != self._credential
+
+    def _has_token_ended(self, now_ms: int) -> bool:
+        token = self._find_token(self._user)
+        return token is None or token.expires_ms < now_ms
 
     def _is_proven(self, credential: ScramCredential, signed: bytes, proof: bytes) -> bool:
         signature = hmac.digest(credential.stored_key, signed, self._digest)

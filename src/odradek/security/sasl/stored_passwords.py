@@ -12,6 +12,7 @@ from concurrent.futures import Executor, Future
 from typing import Final, final
 
 from odradek.base.cache_eviction import make_room
+from odradek.security.sasl.exchange import OutdatedCheck
 from odradek.security.sasl.scram_credential import DIGEST_BY_MECHANISM, ITERATIONS_MIN, ScramCredential, credential_of, salted
 
 # Further logins wait for a free slot, until their authentication times out.
@@ -45,7 +46,7 @@ class StoredPasswords:
 
         def poll() -> bool | None:
             nonlocal hashing, hashed_for
-            credentials = {mechanism: self._find(mechanism, user) or _DECOY for mechanism in DIGEST_BY_MECHANISM}
+            credentials = self._credentials_of(user)
             if self._verified.get(digest) == credentials:
                 return True
             if hashing is None or hashed_for != credentials:
@@ -57,6 +58,14 @@ class StoredPasswords:
             return hashing.result()
 
         return poll
+
+    def outdated_check(self, user: str) -> OutdatedCheck:
+        """Return a check that reports any later change of the user's credentials."""
+        credentials = self._credentials_of(user)
+        return lambda now_ms: self._credentials_of(user) != credentials
+
+    def _credentials_of(self, user: str) -> _Credentials:
+        return {mechanism: self._find(mechanism, user) or _DECOY for mechanism in DIGEST_BY_MECHANISM}
 
     def _submit(self, password: str, credentials: _Credentials) -> Future[bool] | None:
         # The pool works in order.

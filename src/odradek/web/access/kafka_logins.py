@@ -1,4 +1,4 @@
-"""The Kafka logins that a service has verified. Brokers keep a connection open after a password change, so each check opens a new one."""
+"""The Kafka logins that a service has verified. Apache Kafka keeps a connection after a password change, so each check opens one."""
 
 from __future__ import annotations
 

@@ -13,7 +13,18 @@ from odradek.cli.kafka_scripts.common.script_options import OptionMistake, Optio
 from odradek.cli.kafka_scripts.script import FAILED, Script
 from odradek.client.admin.core.acl_calls import CreateAcls, DeleteAcls, DescribeAcls
 from odradek.client.errors import ClientError
-from odradek.security.acl import CLUSTER_NAME, OPERATIONS, WILDCARD, Acl, AclFilter, AclOperation, PatternType, Permission, ResourceKind
+from odradek.security.acl import (
+    CLUSTER_NAME,
+    OPERATIONS,
+    WILDCARD,
+    Acl,
+    AclFilter,
+    AclOperation,
+    PatternType,
+    Permission,
+    ResourceKind,
+    principal_mistake,
+)
 from odradek.security.escalation import escalation_warning
 
 TABLE: Final = OptionTable("""
@@ -71,6 +82,8 @@ def run(options: Options) -> int:
         resources = _resources(options)
         principals = [_principal(text) for text in options.values("principal")]
         wanted = {} if options.has("list") else _entries(options, resources)
+        if options.has("add"):
+            _check_principals(wanted)
 
         async def work(cluster: ClusterAccess) -> int:
             if options.has("list"):
@@ -174,6 +187,14 @@ def _operations(options: Options, kind: ResourceKind) -> set[AclOperation] | Non
     if kind is ResourceKind.CLUSTER and options.has("idempotent"):
         return {AclOperation.IDEMPOTENT_WRITE}
     return {one for role in roles for one in role.get(kind, ())} or None
+
+
+def _check_principals(wanted: dict[Resource, list[Acl]]) -> None:
+    """Raise ValueError for an ACL that would have no effect."""
+    for entries in wanted.values():
+        for entry in entries:
+            if mistake := principal_mistake(entry.principal):
+                raise ValueError(f"an ACL for {entry.principal} would match no client: {mistake}")
 
 
 def _principal(text: str) -> str:
