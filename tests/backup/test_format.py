@@ -55,5 +55,5 @@ def test_header_is_written_as_it_was_stored(path):
 def test_later_format_is_rejected_with_the_remedy():
     content = HEADERS[0].read_bytes()
 
-    with pytest.raises(BackupError, match=r"has format 2, .* upgrade Odradek"):
-        decode_header(name_of(HEADERS[0]), content[:4] + b"\0\2" + content[6:], Base)
+    with pytest.raises(BackupError, match=r"has format 3, .* upgrade Odradek"):
+        decode_header(name_of(HEADERS[0]), content[:4] + b"\0\3" + content[6:], Base)

@@ -16,6 +16,7 @@ from typing import Final, NamedTuple, TypeVar
 
 from odradek.backup.errors import BackupError
 from odradek.backup.format import Base, Entry, Truncation
+from odradek.backup.passwords import opened_batches
 from odradek.backup.reader import ClusterState, HistoryReader, Located, Opened, located_extents
 from odradek.base.backoff import Backoff
 from odradek.records.batch import iterate_batches
@@ -59,7 +60,7 @@ def read_batches(
     for results in prefetched(threads, retrying(read, sleep), groups, READS_AHEAD):
         for wanted, content in results:
             # Copied only now, so that one buffer is reused, instead of one for each read that is ahead.
-            if batches := _trimmed(bytes(content), wanted):
+            if batches := _trimmed(opened_batches(bytes(content), reader.data_keys), wanted):
                 yield wanted.located.extent.key, batches
 
 

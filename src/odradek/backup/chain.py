@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final, final
 
-from odradek.backup.format import Catalog, Entry, Extent, Position, Run, Truncation
+from odradek.backup.format import Catalog, Entry, Extent, Passwords, Position, Run, Truncation
 from odradek.backup.histories import History
 from odradek.backup.names import BASE, DATA, PART, POINT, ObjectName, parse_name
 from odradek.backup.positions import partitions_of, position_at
@@ -42,6 +42,7 @@ class Chain:
         self._writer = writer
         self.sequence = sequence
         self.window_ms: int | None = None
+        self.passwords: Passwords | None = None
         self.base = ObjectName(history, 0, writer, BASE, 0)
         self._runs: list[Run] = []
         self._truncations: list[Truncation] = []
@@ -96,6 +97,7 @@ class Chain:
             positions=behind,
             extents=list(extents),
             window_ms=self.window_ms,
+            passwords=self.passwords,
         )
 
 

@@ -17,6 +17,7 @@ from odradek.backup.batches import read_batches
 from odradek.backup.errors import BackupError
 from odradek.backup.fetching import Fetcher, Target
 from odradek.backup.format import Position
+from odradek.backup.masking import masked_batches
 from odradek.backup.packing import Sizes
 from odradek.backup.positions import partitions_of
 from odradek.backup.reader import ClusterState, HistoryReader
@@ -139,7 +140,8 @@ class _Matcher:
             if restored == batch:
                 self._comparison.records_count += records_count
             else:
-                self._compare_records(key, decode_records(batch), decode_records(restored) if restored else [], is_compacted=is_compacted)
+                live = (masked_batches(batch) or batch) if key in self._state.protected_partitions else batch
+                self._compare_records(key, decode_records(live), decode_records(restored) if restored else [], is_compacted=is_compacted)
         self._on_progress(self._comparison.records_count)
 
     def _restored_batch(self, key: PartitionKey, last_offset: int) -> bytes:

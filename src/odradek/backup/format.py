@@ -18,7 +18,9 @@ from odradek.standby.snapshot import PartitionKey, TopicSnapshot
 from odradek.wire.checksum import crc32c
 
 MAGIC: Final = b"ODRB"
-VERSION: Final = 1
+VERSION: Final = 2
+# A header is written in this version unless it has `passwords`, which an older reader would ignore.
+VERSION_MIN: Final = 1
 # The magic, the version, and the size and checksum of the header.
 PREFIX: Final = Struct(">4sHII")
 # Enough for a base of 50 TB.
@@ -93,6 +95,15 @@ class Catalog(msgspec.Struct, frozen=True, kw_only=True):
     records: list[str]
 
 
+class Passwords(msgspec.Struct, frozen=True, kw_only=True):
+    """The partitions that have protected extents, and the encrypted data keys in base64 (`passwords.py`). A cluster may have no key."""
+
+    partitions: list[tuple[Uuid, int]]
+    keys: str
+    # Of the newest data key, in hex. Whatever has that key has all that the entry's point needs.
+    key_id: str
+
+
 class Entry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """`runs` and `truncations` cover the entries after the base, including this one."""
 
@@ -108,6 +119,7 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     extents: list[Extent]
     # How long the points are kept.
     window_ms: int | None = None
+    passwords: Passwords | None = None
 
 
 class Base(msgspec.Struct, frozen=True, kw_only=True):
@@ -122,7 +134,8 @@ Header = TypeVar("Header", Entry, Base)
 def encode_header(name: str, header: Entry | Base) -> bytes:
     """The start of an object. The checksum covers its name, so a misplaced object is noticed."""
     compressed = zstandard.compress(msgspec.json.encode(header))
-    return PREFIX.pack(MAGIC, VERSION, len(compressed), crc32c(name.encode() + compressed)) + compressed
+    version = VERSION if isinstance(header, Entry) and header.passwords is not None else VERSION_MIN
+    return PREFIX.pack(MAGIC, version, len(compressed), crc32c(name.encode() + compressed)) + compressed
 
 
 def header_end(name: str, start: bytes) -> int:
@@ -130,7 +143,7 @@ def header_end(name: str, start: bytes) -> int:
     if len(start) < PREFIX.size or not start.startswith(MAGIC):
         raise DamagedObject(name, "does not start as an object of a backup does")
     _, version, size, _ = PREFIX.unpack_from(start)
-    if version != VERSION:
+    if not VERSION_MIN <= version <= VERSION:
         raise DamagedObject(name, f"has format {version}, but this release reads format {VERSION}; upgrade Odradek, unless it is damaged")
     return PREFIX.size + int(size)
 

@@ -12,6 +12,7 @@ from typing import Final, final
 
 from odradek.backup.format import Extent
 from odradek.backup.names import ObjectName
+from odradek.backup.passwords import PasswordProtection
 from odradek.backup.store import Store
 from odradek.standby.snapshot import PartitionKey
 from odradek.wire.checksum import crc32c
@@ -49,7 +50,10 @@ class _Range:
 class Packer:
     """Uploads run as tasks of `tasks`. `next_name` returns an unused name for a data object."""
 
-    def __init__(self, store: Store, tasks: asyncio.TaskGroup, sizes: Sizes, next_name: Callable[[], ObjectName]) -> None:
+    def __init__(
+        self, store: Store, tasks: asyncio.TaskGroup, sizes: Sizes, next_name: Callable[[], ObjectName], protection: PasswordProtection
+    ) -> None:
+        self._protection = protection
         self._store = store
         self._tasks = tasks
         self._sizes = sizes
@@ -120,7 +124,9 @@ class Packer:
         position, chunks = 0, []
         for found in ranges:
             content = b"".join(found.chunks)
-            self._extents.append(Extent(*found.key, found.first, found.end, name, position, found.size, crc32c(content), is_reusable))
-            position += found.size
+            if found.is_compacted:
+                content = self._protection.protected(found.key, content)
+            self._extents.append(Extent(*found.key, found.first, found.end, name, position, len(content), crc32c(content), is_reusable))
+            position += len(content)
             chunks.append(content)
         return chunks

@@ -60,6 +60,11 @@ class ClusterState:
         return decode_metadata(self.records)
 
     @property
+    def protected_partitions(self) -> list[PartitionKey]:
+        """The partitions whose passwords are not stored in clear text."""
+        return [] if self.entry.passwords is None else self.entry.passwords.partitions
+
+    @property
     def positions(self) -> dict[PartitionKey, Position]:
         return positions_at(self.topics) | {(topic_id, index): position for topic_id, index, position in self.entry.positions}
 
@@ -71,6 +76,8 @@ class HistoryReader:
     def __init__(self, bucket: Bucket, history: History) -> None:
         self.bucket = bucket
         self.history = history
+        # By id. Without them, the batches that are read have no passwords (`passwords.py`).
+        self.data_keys: Mapping[bytes, bytes] | None = None
 
     def listed(self, text: str) -> ObjectName:
         """The entry or base that a header names."""

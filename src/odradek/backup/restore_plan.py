@@ -51,6 +51,8 @@ class RestorePlan(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     machine: int | None = 0
     # Of the metadata. Two releases could derive different records, which no quorum would notice.
     metadata_checksum: int = 0
+    # Whether the connectors are restored without their passwords. All replicas must have the same records.
+    omits_passwords: bool = False
 
     @property
     def cluster_id(self) -> str:

@@ -43,6 +43,8 @@ class Taken(NamedTuple):
     # Of all the cluster's backups.
     longest_window_ms: int | None = None
     heads: Sequence[str] = ()
+    # The keys of the secrets that the broker accepts, starting with the one in use. None unless the cluster is secured.
+    cluster_keys: Sequence[bytes] | None = None
 
 
 @final
@@ -74,8 +76,12 @@ class Source:
             release=details["release"],
         )
         taken = Taken(details["time_ms"], origin, snapshot.topics, snapshot.digest, records, details["writer"], details["head"])
+        keys = details.get("keys")
         return taken._replace(
-            window_ms=details.get("window_ms"), longest_window_ms=details.get("longest_window_ms"), heads=details.get("heads", ())
+            cluster_keys=None if keys is None else [bytes.fromhex(key) for key in keys],
+            window_ms=details.get("window_ms"),
+            longest_window_ms=details.get("longest_window_ms"),
+            heads=details.get("heads", ()),
         )
 
     async def configure(self, interval_ms: int, window_ms: int | None, *, is_inherited: bool = False, problem: str = "") -> bool:

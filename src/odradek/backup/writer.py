@@ -20,11 +20,12 @@ from odradek.backup.chain import Chain, first_sequence
 from odradek.backup.errors import BackupError, DamagedObject
 from odradek.backup.expiry import BASES_PER_WINDOW, expire
 from odradek.backup.fetching import Fetcher, Target
-from odradek.backup.format import Base, Entry, Extent, Position, encode_header
+from odradek.backup.format import START, Base, Entry, Extent, Position, encode_header
 from odradek.backup.histories import History, histories_in
 from odradek.backup.lease import Lease, LeaseLost
 from odradek.backup.names import ObjectName, history_name
 from odradek.backup.packing import Packer, Sizes
+from odradek.backup.passwords import PasswordProtection
 from odradek.backup.positions import align, compacted_ends, partitions_of, position_at
 from odradek.backup.reader import MISSING, ClusterState, HistoryReader
 from odradek.backup.source import CLUSTER_ERRORS, Source, Taken, reason_of
@@ -80,6 +81,7 @@ class Writer:
         self._round_problem = ""
         self._base_problem = ""
         self._expiry_problem = ""
+        self._has_reported_missing_key = False
         self._divergences: dict[PartitionKey, Position] = {}
         self._positions: dict[PartitionKey, Position] = {}
         # The entry up to which a base is being built, and the task that returns its extents.
@@ -97,6 +99,7 @@ class Writer:
         self._window_ms = WINDOW_MS_DEFAULT
         self._chain: Chain
         self._taken: Taken
+        self._protection: PasswordProtection
         self._packer: Packer
         self._fetcher: Fetcher
 
@@ -161,10 +164,11 @@ class Writer:
         history = histories.get(self._history, History(self._history))
         self._chain = Chain(self._history, self._name, first_sequence(history, taken))
         await self._start_window(taken, histories, history)
-        self._packer = Packer(self._store, self._tasks, self._settings.sizes, self._chain.next_data_name)
-        self._fetcher = Fetcher(self._source.requester, self._packer, self._settings.sizes)
         reader = HistoryReader(self._store.bucket, history)
         head = await self._store.call(lambda: _intact_head(reader, taken.head))
+        self._protection = PasswordProtection(None if head is None else head.entry.passwords)
+        self._packer = Packer(self._store, self._tasks, self._settings.sizes, self._chain.next_data_name, self._protection)
+        self._fetcher = Fetcher(self._source.requester, self._packer, self._settings.sizes)
         if head is None:
             self._taken = taken._replace(topics={})
             self.lease.ends = {}
@@ -206,6 +210,7 @@ class Writer:
     async def _reach_point(self) -> bool:
         taken = await self._snapshot()
         await self._follow_window(taken)
+        self._divergences |= dict.fromkeys(self._protection.follow(taken.cluster_keys), START)
         aligned = align(self._taken.topics, self._positions, self._divergences, taken.topics)
         if aligned.truncations and not self._packer.is_empty:
             await self._write_entry(is_point=False)
@@ -250,6 +255,8 @@ class Writer:
 
     async def _write_entry(self, *, is_point: bool) -> Entry:
         extents, inline = await self._packer.take(may_inline=True)
+        self._chain.passwords = self._protection.describe(self._taken.topics)
+        self._report_missing_key()
         name, entry = self._chain.append(self._taken, self._positions, extents, is_point=is_point)
         await self._store.put(str(name), [encode_header(str(name), entry), *inline])
         self.lease.head = str(name)
@@ -260,6 +267,15 @@ class Writer:
             await self.lease.renew()
         return entry
 
+    def _report_missing_key(self) -> None:
+        passwords = self._chain.passwords
+        if passwords is not None and not passwords.keys and not self._has_reported_missing_key:
+            self._has_reported_missing_key = True
+            log.warning(
+                "the backup omits the connectors' passwords, because the cluster has no key to encrypt them",
+                extra={"help": "give every node the same delegation.token.secret.key, and keep a copy of it for a restore"},
+            )
+
     async def _build_base(self, entry: Entry, point: Taken) -> list[Extent]:
         def on_problem(problem: str) -> None:
             self._base_problem = problem and f"old records cannot expire, because {problem}"
@@ -267,7 +283,7 @@ class Writer:
         await self.lease.renew_until_stored()
         reused, holes = bases.plan(point.topics, await self._store.call(lambda: bases.reusable_extents(self._reader(), entry)))
         async with asyncio.TaskGroup() as uploads:
-            packer = Packer(self._store, uploads, self._settings.sizes, self._chain.next_data_name)
+            packer = Packer(self._store, uploads, self._settings.sizes, self._chain.next_data_name, self._protection)
             fetcher = Fetcher(self._source.requester, packer, self._settings.sizes)
             return sorted([*reused, *await bases.fill(holes, lambda: self._taken.topics, fetcher, packer, on_problem)])
 

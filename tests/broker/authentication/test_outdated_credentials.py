@@ -6,7 +6,6 @@ import pytest
 
 from odradek.broker.authentication import sasl_gate
 from odradek.client import Admin, NewTopic, TopicPartition
-from odradek.client.errors import CredentialsRejected
 from odradek.protocol.messages.fetch import FetchPartition, FetchRequest, FetchTopic
 from odradek.security.sasl.plain import PlainExchange
 from tests.broker.authentication.secured_node import addresses, jaas
@@ -28,19 +27,12 @@ def at(monkeypatch):
         yield addresses(node, LISTENERS)
 
 
-async def until_rejected(client):
-    async def is_rejected():
-        try:
-            await client.describe_cluster()
-        except CredentialsRejected:
-            return True
-        return False
-
-    await until(is_rejected)
+async def until_closed(caplog, credential):
+    await until(lambda: any(f"{credential} is no longer valid" in getattr(record, "reason", "") for record in caplog.records))
 
 
 @pytest.mark.parametrize("change", ["deleted", "replaced"])
-def test_scram_user_loses_an_open_connection(at, change):
+def test_scram_user_loses_an_open_connection(at, caplog, change):
     login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "SCRAM-SHA-512", "sasl.username": "dora", "sasl.password": "old"}
 
     async def scenario():
@@ -53,12 +45,12 @@ def test_scram_user_loses_an_open_connection(at, change):
                     await admin.users.delete_password("dora", list((await admin.users.list(["dora"]))["dora"]))
                 else:
                     await admin.users.set_password("dora", "new")
-                await until_rejected(dora)
+                await until_closed(caplog, "password of User:dora")
 
     asyncio.run(scenario())
 
 
-def test_expired_delegation_token_loses_an_open_connection(at):
+def test_expired_delegation_token_loses_an_open_connection(at, caplog):
     async def scenario():
         async with admin_of(at["SASL_PLAINTEXT"], "anna") as anna:
             token = await anna.tokens.create()
@@ -66,7 +58,7 @@ def test_expired_delegation_token_loses_an_open_connection(at):
             async with bearer_of(at["SASL_PLAINTEXT"], token) as bearer:
                 await bearer.describe_cluster()
                 await anna.tokens.expire(token.hmac)
-                await until_rejected(bearer)
+                await until_closed(caplog, "delegation token of User:anna")
 
     asyncio.run(scenario())
 

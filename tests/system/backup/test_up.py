@@ -5,6 +5,7 @@ import os
 import shutil
 import signal
 import stat
+import time
 from pathlib import Path
 
 import pytest
@@ -124,6 +125,29 @@ def test_secured_backup_needs_an_administrator_has_no_secret_and_survives_a_rota
             service.kill()
         east.run("backup", "forget", "allowed", "--yes")
 
+        east.run("topic", "create", "configs", "--partitions", "1", "--set", "cleanup.policy=compact")
+        config = json.dumps({"properties": {"connector.class": "jdbc-sink", "connection.password": "databases-password"}})
+        assert run_line("odradek produce configs --key connector-out --context east", f"{config}\n".encode()).code == 0
+        written_ms = time.time_ns() // 1_000_000
+        wait_until(histories, "a later point", accept=lambda found: found[0]["last_point_ms"] > written_ms)
+        before_rotation_ms = histories()[0]["last_point_ms"]
+        assert run_line("odradek backup verify bucket --compare --context east").code == 0
+        assert "lacks their key" in run_line("odradek backup restore bucket --topic configs --as copy --context east").err
+        output_of(
+            "backup",
+            "restore",
+            "bucket",
+            "--topic",
+            "configs",
+            "--as",
+            "copy",
+            "--secret",
+            "east.security/cluster.secret",
+            "--context",
+            "east",
+        )
+        assert "databases-password" in run_line("odradek consume copy -e --context east").out
+
         output_of("cluster", "secret", "create", "--data", "east")
         assert "standby" not in output_of("cluster", "secret", "use", "--data", "east", "-b", east.bootstrap)
         east.process.stop()
@@ -136,11 +160,18 @@ def test_secured_backup_needs_an_administrator_has_no_secret_and_survives_a_rota
 
     stored = contents_of(bucket)
     assert b"just-before-the-stop" in stored
-    secrets = ["alices-password", "PRIVATE KEY"]
+    secrets = ["alices-password", "databases-password", "PRIVATE KEY"]
     for secret in (old, current_secret(security_folder_of(east.data))):
         secrets += [*secret.password_by_user.values(), secret.token_secret, secret.authority.splitlines()[1]]
     assert [secret for secret in secrets if secret.encode() in stored] == []
     assert run_line("odradek backup verify bucket").code == 0
+
+    restore = "odradek backup restore bucket --rehearse --data"
+    for name, point in (("latest", "latest"), ("earlier", f"@{before_rotation_ms}")):
+        assert run_line(f"{restore} {name} --at {point} --secret east.security/cluster.secret").code == 0
+        assert b"databases-password" in next((tmp_path / name).rglob("configs-0/*.log")).read_bytes()
+    assert "in place of their passwords" in run_line(f"{restore} lost --new-secret").out
+    assert b'"connection.password": "[hidden]"' in next((tmp_path / "lost").rglob("configs-0/*.log")).read_bytes()
 
 
 def test_unmounted_folder_is_not_replaced_until_the_backup_is_forgotten(tmp_path):

@@ -97,7 +97,8 @@ class TopicRestore:
         self._now_ms = now_ms
         self._on_progress = on_progress
 
-    async def plan(self) -> Plan:
+    async def plan(self, unlock: Callable[[Point], list[str]] = lambda point: []) -> Plan:
+        """`unlock` is called before a topic with protected passwords is read. It gives the reader its keys, or returns warnings."""
         request = self._request
         await self._reject_internal()
         existing = await described(self._admin, request.target)
@@ -110,6 +111,8 @@ class TopicRestore:
         found = point.topic(request.topic)
         assert found is not None
         topic_id, topic = found
+        if (topic_id, 0) in point.state.protected_partitions:
+            warnings += unlock(point)
         if existing is None or resumed is None:
             replication_factor = await self._replication_factor(topic, warnings)
             settings, effective = await self._settings(point, NewTopic(len(topic.partitions), replication_factor), warnings)

@@ -46,8 +46,10 @@ class CredentialWatch:
         self._warnings = ExpiryWarnings()
         self.secrets = AcceptedSecrets(settings[CLUSTER_SECRET_FOLDER])
         self._used_id: str | None = None
+        self._used_password = ""
         if settings[CLUSTER_SECRET_FOLDER]:
-            self._used_id = secret_id(login_options(settings, inter_broker_listener_name(settings), "PLAIN").get("password", ""))
+            self._used_password = login_options(settings, inter_broker_listener_name(settings), "PLAIN").get("password", "")
+            self._used_id = secret_id(self._used_password)
 
     def start(self, tasks: _Tasks) -> None:
         self._tasks.append(tasks.keep(self._watch_certificates, name="credentials"))
@@ -77,6 +79,13 @@ class CredentialWatch:
     def accepted_ids(self) -> list[str]:
         """The first is the secret of the next start."""
         return [] if self._used_id is None else list(dict.fromkeys([*self.secrets.by_id, self._used_id]))
+
+    @property
+    def node_passwords(self) -> list[str]:
+        """Those of the accepted cluster secrets. The first is the one in use."""
+        if self._used_id is None:
+            return []
+        return list(dict.fromkeys([self._used_password, *(secret.node_password for secret in self.secrets.by_id.values())]))
 
     async def _watch_certificates(self) -> None:
         while True:

@@ -98,6 +98,7 @@ def _backup_details(node: Node, key: str, context: RequestContext) -> Json:
     """What a backup needs in addition to a standby's snapshot."""
     leases, windows_ms = backup_leases(node.image), backup_windows(node.image)
     lease = leases.get(key)
+    is_secured = bool(node.configuration.static[AUTHORIZER_CLASS_NAME]) or context.principal != ANONYMOUS
     return {
         "time_ms": node.clock.now_ms(),
         "writer": "" if lease is None else lease.writer,
@@ -105,7 +106,8 @@ def _backup_details(node: Node, key: str, context: RequestContext) -> Json:
         "heads": [other.head for other in leases.values() if other.head],
         "window_ms": windows_ms.get(key),
         "longest_window_ms": max(windows_ms.values(), default=None),
-        "is_secured": bool(node.configuration.static[AUTHORIZER_CLASS_NAME]) or context.principal != ANONYMOUS,
+        "is_secured": is_secured,
+        "keys": standby_secrets.backup_keys(node) if is_secured else None,
         "secret_id": "" if node.credentials is None else node.credentials.used_id or "",
         "release": __version__,
     }

@@ -14,10 +14,12 @@ from odradek.base.errors import RequestRefused, SettingError
 from odradek.broker.node import Node
 from odradek.broker.standby import link_protection
 from odradek.config.broker.own_settings import CLUSTER_SECRET_FOLDER
+from odradek.config.broker.security_settings import DELEGATION_TOKEN_SECRET_KEY
 from odradek.config.broker.standby_link import ENCRYPTED, StandbyLink
 from odradek.metadata import standby_state as stored
 from odradek.metadata.standby_secrets import standby_reports
 from odradek.protocol.standby import Json
+from odradek.security.backup_keys import backup_key
 from odradek.security.cluster_secret import RETIRED_FILE
 
 
@@ -56,6 +58,15 @@ async def retired_ids(node: Node) -> list[str]:
 def require_current_secret(node: Node, fork: Json) -> None:
     """Raises RequestRefused if this node accepts a secret that the primary has retired."""
     link_protection.require_current_secret([] if node.credentials is None else node.credentials.accepted_ids, fork)
+
+
+def backup_keys(node: Node) -> list[str]:
+    """The keys with which a backup protects the connectors' passwords, in hex. The first is the current one."""
+    secrets = [] if node.credentials is None else node.credentials.node_passwords
+    token_key = node.configuration.static[DELEGATION_TOKEN_SECRET_KEY]
+    if not secrets and token_key:
+        secrets = [token_key]
+    return [backup_key(secret).hex() for secret in secrets]
 
 
 def exchange_link_key(node: Node, query: Json) -> Json:

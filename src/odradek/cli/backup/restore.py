@@ -36,6 +36,7 @@ from odradek.base.errors import StorageFailure
 from odradek.base.units import duration_text
 from odradek.buckets.bucket import Bucket
 from odradek.cli.backup.bucket_options import DAMAGE_HELP, add_bucket_arguments, backup_failures, bucket_of, folder_of
+from odradek.cli.backup.restore_passwords import OMITTED_PASSWORDS, unlock_passwords
 from odradek.cli.backup.restore_report import Progress, changed_default_lines, check_space, plan_lines
 from odradek.cli.backup.restore_security import check_security, install_secret
 from odradek.cli.backup.restore_target import ConfiguredNode, Folder, Target, unfinished_plan
@@ -144,12 +145,16 @@ def _restore(options: argparse.Namespace, target: Target, bucket: Bucket, thread
     nodes = target.nodes(plan)
     accepted_ids = _secret_ids(reader, state) if earlier_plan is None else {plan.secret_id} - {""}
     check_security(options, target, state.origin, accepted_ids, has_acls=bool(state.metadata.acls.entries))
+    if not plan.omits_passwords and not unlock_passwords(options, target, reader, state):
+        plan = replace(plan, omits_passwords=True)
     restore = Restore(reader, state, plan, nodes, threads, time.sleep)
     sizes = restore.sizes()
     print("\n".join(plan_lines(state, plan, sum(sizes.values()), clock.now_ms())), flush=True)
     if earlier_plan is None:
         for warning in choice_warnings(reader.history.points, point, at_ms):
             print(f"warning: {warning}")
+    if plan.omits_passwords:
+        print(f"warning: {OMITTED_PASSWORDS}")
     if isinstance(target, ConfiguredNode):
         for line in changed_default_lines(state, target.settings):
             print(line)

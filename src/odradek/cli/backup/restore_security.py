@@ -73,9 +73,9 @@ def install_secret(options: argparse.Namespace, target: Target, origin: Origin) 
 
 
 def _check_settings(options: argparse.Namespace, node: ConfiguredNode, origin: Origin, *, has_acls: bool) -> None:
-    if options.secret is not None or options.new_secret:
-        raise CommandFailed("a secret applies only to --data; with -c, the file configures the security", code=ExitCode.WRONG_USAGE)
     if not origin.is_secured:
+        if options.secret is not None or options.new_secret:
+            raise CommandFailed("a secret applies only to --data; with -c, the file configures the security", code=ExitCode.WRONG_USAGE)
         return
     settings = node.settings
     has_authorizer = bool(settings[AUTHORIZER_CLASS_NAME])

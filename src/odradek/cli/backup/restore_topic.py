@@ -9,16 +9,18 @@ import shlex
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from typing import Final, final
 
 from odradek.backup.errors import BackupError
 from odradek.backup.names import point_time_text
 from odradek.backup.topic.groups import GroupOffsets
 from odradek.backup.topic.marker import marker_topic
-from odradek.backup.topic.points import Points
+from odradek.backup.topic.points import Point, Points
 from odradek.backup.topic.restore import Plan, Request, TopicRestore
 from odradek.base.units import bytes_text
 from odradek.cli.backup.bucket_options import backup_failures, bucket_of
+from odradek.cli.backup.restore_passwords import OMITTED_PASSWORDS, unlock_passwords
 from odradek.cli.backup.topic_schemas import schema_warnings
 from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS, add_bootstrap_arguments
@@ -37,7 +39,7 @@ SHOW_EVERY_S: Final = 0.2
 TIMEOUT_MS: Final = 60_000
 # The options that apply to only one kind of restore, by attribute.
 _TOPIC_OPTIONS: Final = {"target": "--as", "set": "--set", "registry": "--registry", "is_cluster_given": "--bootstrap or --context"}
-_CLUSTER_OPTIONS: Final = ("data", "config", "nodes", "machines", "brokers", "token", "secret", "new_secret", "rehearse")
+_CLUSTER_OPTIONS: Final = ("data", "config", "nodes", "machines", "brokers", "token", "rehearse")
 
 
 def add_topic_arguments(parser: argparse.ArgumentParser) -> None:
@@ -94,12 +96,16 @@ class _Progress:
             self.line.show(f"{phase}: {done:,} of {total:,} records")
 
 
+def _unlock(options: argparse.Namespace, point: Point) -> list[str]:
+    return [] if unlock_passwords(options, None, point.reader, point.state) else [OMITTED_PASSWORDS]
+
+
 async def _restore(options: argparse.Namespace, admin: AdminClient, points: Points, request: Request) -> int:
     progress = _Progress()
     registry = registry_of(options, is_optional=options.registry is None)
     restore = TopicRestore(admin, points, request, lambda: time.time_ns() // 1_000_000, progress.show)
     try:
-        plan = await restore.plan()
+        plan = await restore.plan(partial(_unlock, options))
     finally:
         progress.line.clear()
     plan.warnings += schema_warnings(registry, plan, request)
