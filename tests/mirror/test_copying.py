@@ -12,7 +12,6 @@ from odradek.client.admin.admin import Admin
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.producer.producer import Producer
 from odradek.client.producer.transactions import Fenced
-from odradek.mirror.core.access import OF_TOPICS
 from odradek.mirror.running import FlowRun
 from odradek.security.acl import Acl, AclOperation, Permission, ResourceKind
 from odradek.testing import Kafka
@@ -128,7 +127,7 @@ def test_who_may_read_a_topic_may_read_its_copy(clusters: Clusters) -> None:
         async with Admin(east.bootstrap) as source, Admin(west.bootstrap) as target:
             await source.acls.create(given)
             async with mirroring(flow(clusters)):
-                while set(await target.acls.list(OF_TOPICS)) != expected:
+                while set(await target.acls.list()) != expected:
                     await asyncio.sleep(0.02)
 
     asyncio.run(asyncio.wait_for(scenario(), 60))

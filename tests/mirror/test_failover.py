@@ -152,7 +152,7 @@ def test_failover_names_what_the_target_lacks(link, group, caplog):
             await consumer.commit({link.partition: OffsetAndMetadata(1, "finished")})
 
     asyncio.run(commit_with_metadata())
-    link.mirror(lambda _: logged(caplog, "prefixed and wildcard ACLs are not replicated"))
+    link.mirror(lambda _: logged(caplog, "prefixed and wildcard permissions are not replicated"))
 
     warnings = link.command("failover --all --dry-run").err
     for expected in (f"lacks users of {link.aliases[0]}: ann", str(acl), "groups of sinks", "connect-mailer", "loses its offset metadata"):

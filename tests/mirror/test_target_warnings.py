@@ -1,10 +1,9 @@
-"""The mirror reports where the target does not follow the source, or loses something of its own by following it."""
+"""The mirror reports where the target loses something of its own by following the source."""
 
 import asyncio
 from dataclasses import replace
 
 from odradek.base.identifiers import TopicPartition
-from odradek.cli.main import main
 from odradek.client import Admin
 from odradek.testing import Kafka
 from tests.mirror.mirrored import flow, mirroring
@@ -19,17 +18,12 @@ SETTINGS = {
 ORDERS, COPY = TopicPartition("orders", 0), TopicPartition("east.orders", 0)
 
 
-def test_replaced_group_offset_and_deleted_acl_are_reported(caplog):
+def test_replaced_group_offset_is_reported(caplog):
     def warnings(text):
         return [one for one in caplog.records if text in one.message]
 
-    def acl(east, *words):
-        main(
-            ["kafka-acls", "--bootstrap-server", east.bootstrap, *words, "--allow-principal=User:app", "--operation=Read", "--topic=orders"]
-        )
-
     async def run(east, west):
-        chosen = replace(flow((east, west)), commits_groups=True, checkpoint_interval_ms=100, access_interval_ms=100)
+        chosen = replace(flow((east, west)), commits_groups=True, checkpoint_interval_ms=100)
         async with mirroring(chosen), Admin(east.bootstrap) as source, Admin(west.bootstrap) as target:
 
             async def sync(offset):
@@ -43,14 +37,10 @@ def test_replaced_group_offset_and_deleted_acl_are_reported(caplog):
             await sync(2)
             await target.commit_offsets("billing", {COPY: 3})
             await sync(5)
-            await asyncio.to_thread(acl, east, "--remove", "--force")
-            await until(lambda: warnings("ACL was deleted"))
 
     with Kafka(SETTINGS) as east, Kafka(SETTINGS) as west:
         topic = east.create_topic("orders")
         for _ in range(6):
             topic.send(b"order")
-        acl(east, "--add")
         asyncio.run(run(east, west))
     assert [(one.first, one.last) for one in warnings("moved forward")] == [(3, 4)]
-    assert ["east.orders" in one.acl for one in warnings("ACL was deleted")] == [True]

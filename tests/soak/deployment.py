@@ -169,7 +169,7 @@ class Deployment:
         self._write_properties("client", client)
         flow = {"clusters": "east,west", "west.bootstrap.servers": self.address("west"), "east->west.enabled": "true", "topics": ENTRIES}
         flow["config.properties.exclude"] = "odradek.*,min.insync.replicas"
-        self._write_properties("mirror", flow | {f"east.{key}": value for key, value in client.items()})
+        self._write_properties("mirror", flow | {"allow.open.target": "true"} | {f"east.{key}": value for key, value in client.items()})
         tables = {"warehouse": self.directory / "data/tables", "commit.interval.ms": 5_000, "registry": self.url("registry")}
         east = {f"odradek.iceberg.{key}": value for key, value in tables.items()} | self._stores("node") | {"ssl.client.auth": "required"}
         self._format(NODES, "SSL", east | {"min.insync.replicas": 2})

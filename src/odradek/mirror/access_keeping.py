@@ -1,51 +1,81 @@
-"""Syncs topic ACLs from the source to the target cluster. A deletion is only reported, because the target's owner may want the ACL too."""
+"""Syncs the ACLs of the copies with those of their source topics (`core.access`), and rejects a target that would ignore them."""
 
 from __future__ import annotations
 
 import logging
+from collections.abc import Collection, Iterable
 from collections.abc import Set as AbstractSet
 from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
+from odradek.base.errors import SettingError
 from odradek.client.admin.admin_client import AdminClient
+from odradek.client.admin.core.acl_calls import exact_filter
 from odradek.client.errors import BrokerError
-from odradek.mirror.core.access import OF_TOPICS, entries_for_copies, may_be_copied
-from odradek.mirror.core.flow import Flow
-from odradek.security.acl import WILDCARD, Acl, AclFilter, PatternType, ResourceKind
+from odradek.mirror.core.access import AclChanges, acl_changes, entries_for_copies, is_on_copy, is_pattern
+from odradek.mirror.core.flow import ALLOW_OPEN_TARGET, Flow
+from odradek.mirror.owned_acls import OwnedAcls
+from odradek.security.acl import Acl, AclFilter, AclOperation, Permission, ResourceKind
 
 log = logging.getLogger("odradek.mirror")
 
 _ANY_PATTERN: Final = AclFilter(resource=ResourceKind.TOPIC)
-_SURPLUS_ACL_HELP: Final = "delete the ACL in the target, unless it is wanted there"
+
+
+async def require_protected_target(flow: Flow, source: AdminClient, target: AdminClient) -> None:
+    """A source that serves the mirror without authentication serves anyone, so its copies reveal nothing.
+
+    Raises:
+        SettingError: the target would serve a secured source's records to users who may not read them there.
+        ClientError: a request to one of the clusters failed.
+    """
+    if flow.allows_open_target or not flow.source.has_credentials:
+        return
+    if not flow.target.has_credentials:
+        difference = f"{flow.source.alias} requires authentication, but {flow.target.alias} would serve the copies to anyone"
+    elif not await _has_authorizer(target) and await _has_authorizer(source):
+        difference = f"{flow.source.alias} enforces ACLs, but {flow.target.alias} has no authorizer, so all its users could read the copies"
+    else:
+        return
+    raise SettingError(f"{difference}. Secure {flow.target.alias}, or set {ALLOW_OPEN_TARGET}=true if the selected topics may be public")
+
+
+async def _has_authorizer(admin: AdminClient) -> bool:
+    try:
+        await admin.acls.list(AclFilter(resource=ResourceKind.DELEGATION_TOKEN))
+    except BrokerError as error:
+        if error.code not in (ErrorCode.SECURITY_DISABLED, ErrorCode.CLUSTER_AUTHORIZATION_FAILED):
+            raise
+        return error.code != ErrorCode.SECURITY_DISABLED
+    return True
 
 
 @final
 class AccessKeeping:
-    """Call `step` periodically."""
+    """Call `step` periodically, and before the first records of a topic are copied."""
 
     def __init__(self, flow: Flow, source: AdminClient, target: AdminClient) -> None:
         self._flow = flow
         self._source = source
         self._target = target
+        self._owned = OwnedAcls(flow)
         self._told = ""
         self._patterns_reported: AbstractSet[Acl] = set()
-        self._wanted: AbstractSet[Acl] | None = None
+        self._has_reported_surplus = False
 
-    async def step(self) -> None:
-        """Create the ACLs that are missing in the target.
+    async def step(self, topics: Collection[str]) -> None:
+        """Create and delete ACLs in the target. `topics` are the source topics that have a copy, even if they were deleted.
 
         Raises:
             ClientError: a request to one of the clusters failed.
         """
         try:
-            in_source, in_target = await self._source.acls.list(_ANY_PATTERN), await self._target.acls.list(_ANY_PATTERN)
-            wanted = entries_for_copies(self._flow, filter(OF_TOPICS.matches, in_source))
-            present = set(filter(OF_TOPICS.matches, in_target))
-            self._report_patterns(set(in_source) - set(in_target))
-            self._report_surplus(present - wanted)
-            self._wanted = wanted
-            if missing := wanted - present:
-                await self._target.acls.create(sorted(missing, key=str))
+            in_source, in_target = await self._source.acls.list(_ANY_PATTERN), set(await self._target.acls.list(_ANY_PATTERN))
+            wanted = entries_for_copies(self._flow, in_source, topics)
+            changes = acl_changes(self._flow, wanted, in_target, await self._owned.read())
+            self._report_patterns(set(in_source) - in_target)
+            self._report_surplus(in_target - wanted - changes.deleted)
+            await self._apply(changes)
         except BrokerError as error:
             # A cluster without an authorizer has no ACLs to copy, and cannot store any.
             if error.code != ErrorCode.SECURITY_DISABLED and self._told != str(error):
@@ -59,22 +89,45 @@ class AccessKeeping:
                     },
                 )
 
+    async def _apply(self, changes: AclChanges) -> None:
+        """The restrictions come first, so that no step allows what both the old and the new ACLs deny."""
+        await self._owned.store(changes.claimed)
+        await self._create(_with_permission(changes.created, Permission.DENY))
+        await self._delete(_with_permission(changes.deleted, Permission.ALLOW))
+        await self._create(_with_permission(changes.created, Permission.ALLOW))
+        await self._delete(_with_permission(changes.deleted, Permission.DENY))
+        await self._owned.store(dict.fromkeys(changes.released))
+
+    async def _create(self, entries: Collection[Acl]) -> None:
+        if entries:
+            await self._target.acls.create(entries)
+
+    async def _delete(self, entries: Iterable[Acl]) -> None:
+        for entry in entries:
+            await self._target.acls.delete(exact_filter(entry))
+            log.info("an ACL was deleted in the target, as in the source", extra={"flow": str(self._flow), "acl": str(entry)})
+
     def _report_patterns(self, missing: AbstractSet[Acl]) -> None:
-        """These ACLs also cover topics of the target that are not copies, so only its owner can decide on them."""
-        patterns = {entry for entry in missing if entry.pattern is PatternType.PREFIXED or entry.name == WILDCARD}
+        """These permissions also cover topics of the target that are not copies, so only its owner can decide on them."""
+        patterns = {entry for entry in missing if is_pattern(entry) and entry.permission is Permission.ALLOW}
         if new := patterns - self._patterns_reported:
             details = {"flow": str(self._flow), "count": len(new), "acl": min(map(str, new))}
             log.warning(
-                "prefixed and wildcard ACLs are not replicated",
+                "prefixed and wildcard permissions are not replicated",
                 extra={**details, "help": "create those that should cover the copies in the target"},
             )
         self._patterns_reported = patterns
 
     def _report_surplus(self, surplus: AbstractSet[Acl]) -> None:
-        """The first step cannot distinguish an ACL that was deleted while the mirror was stopped from one that the target's owner added."""
-        for entry in sorted(surplus, key=str):
-            details = {"flow": str(self._flow), "acl": str(entry)}
-            if self._wanted is None and may_be_copied(self._flow, entry):
-                log.warning("a replicated topic has an ACL that its source lacks", extra={**details, "help": _SURPLUS_ACL_HELP})
-            elif self._wanted is not None and entry in self._wanted:
-                log.warning("an ACL was deleted in the source, but remains in the target", extra={**details, "help": _SURPLUS_ACL_HELP})
+        """The target's owner has added these, or MirrorMaker 2 has left them after a revocation."""
+        if self._has_reported_surplus:
+            return
+        self._has_reported_surplus = True
+        for entry in _with_permission(surplus, Permission.ALLOW):
+            if entry.operation is AclOperation.READ and is_on_copy(self._flow, entry):
+                details = {"flow": str(self._flow), "acl": str(entry), "help": "delete the ACL in the target, unless it is wanted there"}
+                log.warning("a replicated topic has an ACL that its source lacks", extra=details)
+
+
+def _with_permission(entries: Iterable[Acl], permission: Permission) -> list[Acl]:
+    return sorted((entry for entry in entries if entry.permission is permission), key=str)

@@ -185,6 +185,10 @@ class Copying:
         """The next source offset of each partition. Between steps, everything before it has been copied."""
         return {**dict.fromkeys(self._consumer.assignment), **self._consumer.positions()}
 
+    def copied_topics(self) -> set[str]:
+        """The source topics that the flow has ever copied."""
+        return {partition.topic for partition in self._target.progress}
+
     def written(self) -> Mapping[TopicPartition, int]:
         """See `Transactions.written`."""
         return self._target.written()

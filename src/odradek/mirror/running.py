@@ -19,7 +19,7 @@ from odradek.client.connection.core.backoff import retry_backoff_ms
 from odradek.client.errors import ClientError
 from odradek.client.producer.transactions import Fenced
 from odradek.client.runtime.loop_time import monotonic_ms
-from odradek.mirror.access_keeping import AccessKeeping
+from odradek.mirror.access_keeping import AccessKeeping, require_protected_target
 from odradek.mirror.announcing import Announcing
 from odradek.mirror.copying import Copying
 from odradek.mirror.core.flow import Flow
@@ -52,6 +52,7 @@ async def run_plan(plan: MirrorPlan, metrics: dict[str, FlowMetrics] | None = No
 
     Raises:
         Fenced: another mirror has taken over one of the flows, which stops all flows of this mirror.
+        SettingError: a flow would expose the records of a secured source.
     """
     if plan.ignored:
         log.warning("settings have no effect on this mirror", extra={"settings": ", ".join(plan.ignored)})
@@ -89,6 +90,7 @@ class FlowRun:
 
         Raises:
             Fenced: another mirror has taken over the flow.
+            SettingError: the flow would expose the records of a secured source.
         """
         flow, self._stepped_ms = self.flow, monotonic_ms()
         self._lag_age = LagAge(monotonic_ms())
@@ -162,6 +164,7 @@ class FlowRun:
             failovers = FailoverLog(flow, target)
             await self._wait_until_resumed(failovers)
             fence_count = failovers.fence_count
+            await require_protected_target(flow, source, target)
             await ready_internal(target, [flow.places_topic, flow.runs_topic])
             await compact_often(target, [flow.places_topic, flow.runs_topic], log=log)
             # Only the metrics use the IDs, so a cluster that cannot be described is still mirrored.
@@ -211,6 +214,7 @@ class FlowRun:
         periods_ms = flow.refresh_interval_ms, flow.checkpoint_interval_ms, flow.heartbeat_interval_ms, flow.access_interval_ms
         intervals = [Interval(one, monotonic_ms()) for one in (*periods_ms, CHECK_INTERVAL_MS)]
         refreshing, checking, beating, allowing, verifying = intervals
+        copied_topics = copying.copied_topics()
         while True:
             # Topic settings, group offsets and ACLs are not written in transactions, so fencing the producer does not stop them.
             if any(timer.left_ms(monotonic_ms()) == 0 for timer in (verifying, refreshing, checking, allowing)):
@@ -222,12 +226,16 @@ class FlowRun:
             if refreshing.is_due(monotonic_ms()):
                 await copying.use(topics := await keeping.refresh())
                 self.metrics.targets = {partition.topic: flow.naming.in_target(partition.topic) for partition in topics.partitions}
+                if not topics.copy_ids.keys() <= copied_topics:
+                    # A new copy needs its denials before its first record.
+                    copied_topics |= topics.copy_ids.keys()
+                    allowing.expire()
             if beating.is_due(monotonic_ms()):
                 announcing.heartbeat(wall_clock_ms())
             if checking.is_due(monotonic_ms()):
                 await groups.step(copying.offsets, copying.origins)
             if allowing.is_due(monotonic_ms()):
-                await access.step()
+                await access.step(copied_topics)
             wait_ms = min(one.left_ms(monotonic_ms()) for one in intervals)
             await copying.step(wait_ms / 1_000)
             self.metrics.is_up, self.metrics.lag = True, copying.lag()
@@ -255,6 +263,9 @@ class Interval:
             return False
         self._due_ms = now_ms + self._interval_ms
         return True
+
+    def expire(self) -> None:
+        self._due_ms = 0
 
     def left_ms(self, now_ms: int) -> int:
         """The time until the timer expires, capped at one second."""

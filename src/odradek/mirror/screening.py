@@ -8,13 +8,14 @@ from typing import Final, final
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
-from odradek.mirror.core.flow import Flow
+from odradek.mirror.core.flow import HAS_PASSWORDS, Flow
 from odradek.mirror.core.progress import Progress
 from odradek.mirror.origins import Origins, TopicIds
 from odradek.mirror.schema_guard import Conflict, SchemaGuard
 from odradek.mirror.service_guard import ServiceGuard
 from odradek.records.header import BatchHeader
 from odradek.records.record import Record
+from odradek.web.connect_topics import is_config_record
 
 _PRODUCERS_REMEMBERED_MAX: Final = 10_000
 
@@ -29,6 +30,8 @@ class Screening:
         self.origins = Origins(flow, source, target, waits_for_transactions=is_copying)
         self.services = ServiceGuard(flow, target, progress)
         self._schemas = SchemaGuard(flow, source, target)
+        self._flow = flow
+        self._is_source_secured = flow.source.has_credentials
         self._progress = progress
         self._producer_ids: set[int] = set()
         self._has_new_producer = False
@@ -74,4 +77,14 @@ class Screening:
             return Conflict(0, reason)
         if reason := await self.services.obstacle_by_key(topic, records[0].key):
             return Conflict(0, reason)
-        return await self._schemas.first_conflict(topic, records, fetched_s)
+        conflicts = [self._first_password(partition, records), await self._schemas.first_conflict(topic, records, fetched_s)]
+        return min((conflict for conflict in conflicts if conflict is not None), key=lambda conflict: conflict.position, default=None)
+
+    def _first_password(self, partition: TopicPartition, records: Sequence[ConsumerRecord | Record]) -> Conflict | None:
+        """Connect's config topic can have any name, but has only one partition."""
+        if partition.partition != 0 or not self._is_source_secured:
+            return None
+        for position, record in enumerate(records):
+            if is_config_record(record.key, record.value):
+                return None if self._flow.may_copy_passwords(partition.topic) else Conflict(position, HAS_PASSWORDS)
+        return None

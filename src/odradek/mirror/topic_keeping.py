@@ -12,7 +12,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.client.errors import BrokerError, ClientError
-from odradek.mirror.core.flow import Flow
+from odradek.mirror.core.flow import HAS_PASSWORDS, Flow
 from odradek.mirror.core.topic_changes import TopicState, topic_changes
 from odradek.mirror.reading import topic_id_of
 from odradek.mirror.service_guard import ServiceGuard
@@ -60,6 +60,8 @@ class TopicKeeping:
         for name in cluster.topics:
             if self._flow.would_loop(name):
                 self._tell_once(name, "it is copied back under the same name, and would loop forever")
+            elif self._flow.withholds(name):
+                self._tell_once(name, HAS_PASSWORDS)
         for name, reason in (await self._services.obstacles_by_name(chosen)).items():
             self._tell_once(name, reason)
             del chosen[name]

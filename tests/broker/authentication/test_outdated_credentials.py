@@ -80,7 +80,8 @@ def test_user_who_is_removed_from_the_jaas_entry_loses_a_waiting_fetch(at):
             writer.write(len(frame).to_bytes(4, "big") + frame)
             (await admin.alter_broker_settings([1], {PLAIN_ENTRY: jaas("plain.PlainLoginModule", user_bob="bob")})).all()
             async with asyncio.timeout(60):
-                assert await reader.read() == b""
+                await reader.read()
+            assert reader.at_eof()
             writer.close()
 
     asyncio.run(scenario())

@@ -21,8 +21,8 @@ from odradek.storage.files.filesystem import TEMPORARY_SUFFIX, RealFileSystem
 from tests.broker.standby.pair import Pair, promote, restart, values_in, write
 from tests.broker.standby.test_security import AUTHORIZER, LINK_PROPERTIES, USERS_PORT, following, link_settings, secured
 from tests.simulator.machine.disk import SimulatedDisk
+from tests.simulator.machine.node import NodeFailed
 from tests.simulator.standby.workload import create_all
-from tests.support.node_in_process import NodeInProcess
 
 KEY = {"delegation.token.secret.key": "the key of west"}
 NO_LINK = {"odradek.standby.of": ""}
@@ -58,10 +58,13 @@ def test_link_is_encrypted_and_still_stops_the_old_primary(is_configured):
 
 def test_node_without_cryptography_does_not_start_with_a_password_in_its_link(monkeypatch):
     monkeypatch.setattr(link_protection, "find_spec", lambda _: None)
-    given = secured("west") | following(LINK_PROPERTIES)
+    pair = Pair(east=secured("east"), west=secured("west") | following(LINK_PROPERTIES))
 
-    with pytest.raises(SettingError, match=r"clear text.*Install odradek\[security\]"), NodeInProcess(given):
-        pass
+    async def scenario():
+        with pytest.raises(NodeFailed, match=r"clear text.*Install odradek\[security\]"):
+            await pair.west.start()
+
+    pair.run(scenario)
 
 
 def test_clear_link_is_reported_and_encrypted_once_every_broker_can(monkeypatch):

@@ -37,6 +37,11 @@ def wait_for_points(histories_count=1, url="bucket"):
     wait_until(lambda: histories(url), "a point", accept=lambda found: sum(bool(row["points"]) for row in found) == histories_count)
 
 
+def wait_for_later_point():
+    now_ms = time.time_ns() // 1_000_000
+    return wait_until(lambda: histories()[0]["last_point_ms"], "a later point", accept=lambda point_ms: point_ms > now_ms)
+
+
 def wait_for_status(region, text):
     command = f"odradek status --timeout 30s --context {region.name}"
     return wait_until(lambda: run_line(command).out, text, accept=lambda output: text in output)
@@ -128,9 +133,7 @@ def test_secured_backup_needs_an_administrator_has_no_secret_and_survives_a_rota
         east.run("topic", "create", "configs", "--partitions", "1", "--set", "cleanup.policy=compact")
         config = json.dumps({"properties": {"connector.class": "jdbc-sink", "connection.password": "databases-password"}})
         assert run_line("odradek produce configs --key connector-out --context east", f"{config}\n".encode()).code == 0
-        written_ms = time.time_ns() // 1_000_000
-        wait_until(histories, "a later point", accept=lambda found: found[0]["last_point_ms"] > written_ms)
-        before_rotation_ms = histories()[0]["last_point_ms"]
+        before_rotation_ms = wait_for_later_point()
         assert run_line("odradek backup verify bucket --compare --context east").code == 0
         assert "lacks their key" in run_line("odradek backup restore bucket --topic configs --as copy --context east").err
         output_of(
@@ -153,6 +156,7 @@ def test_secured_backup_needs_an_administrator_has_no_secret_and_survives_a_rota
         east.process.stop()
         east.start("--secure", "--backup-to", "bucket")
         save_context(east)
+        wait_for_later_point()
         output_of("cluster", "secret", "retire", "--data", "east", "-b", east.bootstrap)
         wait_for_status(east, "backup      ok")
         produce(east, "just-before-the-stop")

@@ -156,6 +156,8 @@ class _Client:
         if session.is_outdated is not None and session.is_outdated(self._clock.now_ms()):
             credential = "delegation token" if session.is_by_token else "password"
             connection.close(f"the {credential} of {session.principal} is no longer valid")
+            # The connection closes only after its last response.
+            connection.hurry()
         else:
             self._schedule_credential_check(connection)
 

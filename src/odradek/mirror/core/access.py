@@ -1,34 +1,85 @@
-"""Derives the ACLs of remote topics from those of their source topics, as `MirrorSourceConnector` does.
+"""Derives the ACLs of the copies from those of their source topics, so that no user gains access through a copy.
 
-Only the mirror writes to remote topics, so ALLOW WRITE is omitted and ALLOW ALL becomes ALLOW READ. Prefixed and wildcard (`*`) ACLs belong
-to the cluster rather than to a topic, and are not copied.
+Only the permissions to read and describe are copied, because the source's users must not change or delete a copy. A prefixed or wildcard
+permission would also cover the target's own topics, so it is not copied. Such a denial becomes a literal one on each copy that it covers.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from dataclasses import replace
-from typing import Final
+from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Set as AbstractSet
+from dataclasses import dataclass, replace
+from enum import StrEnum
+from typing import Final, final
 
 from odradek.mirror.core.flow import Flow
-from odradek.security.acl import WILDCARD, Acl, AclFilter, AclOperation, PatternType, Permission, ResourceKind
+from odradek.security.acl import WILDCARD, Acl, AclOperation, PatternType, Permission, ResourceKind
+from odradek.security.authorizer import Authorizer
 
-OF_TOPICS: Final = AclFilter(resource=ResourceKind.TOPIC, pattern=PatternType.LITERAL)
+_READING: Final = (AclOperation.READ, AclOperation.DESCRIBE, AclOperation.DESCRIBE_CONFIGS)
 
 
-def entries_for_copies(flow: Flow, entries: Iterable[Acl]) -> set[Acl]:
-    """Translate the source's topic ACLs to ACLs for the target."""
+class Ownership(StrEnum):
+    """Why the flow deletes an ACL of the target together with its original."""
+
+    CREATED = "created"
+    # The target already had this permission, for example from MirrorMaker 2.
+    ADOPTED = "adopted"
+
+
+@final
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AclChanges:
+    """`claimed` is stored before the ACLs are changed, and `released` afterwards, so that a crash leaves no ACL without its record."""
+
+    claimed: Mapping[Acl, Ownership]
+    created: AbstractSet[Acl]
+    deleted: AbstractSet[Acl]
+    released: AbstractSet[Acl]
+
+
+def is_pattern(entry: Acl) -> bool:
+    return entry.pattern is PatternType.PREFIXED or entry.name == WILDCARD
+
+
+def entries_for_copies(flow: Flow, entries: Collection[Acl], topics: Iterable[str]) -> set[Acl]:
+    """Translate the source's topic ACLs to ACLs for the target. `topics` are the source topics that have a copy."""
     found = set()
     for entry in entries:
-        is_allowed = entry.permission is Permission.ALLOW
-        if entry.name == WILDCARD or not flow.copies(entry.name) or (is_allowed and entry.operation is AclOperation.WRITE):
+        if is_pattern(entry) or not flow.copies(entry.name):
             continue
-        operation = AclOperation.READ if is_allowed and entry.operation is AclOperation.ALL else entry.operation
-        found.add(replace(entry, name=flow.naming.in_target(entry.name), operation=operation))
+        copied = entry if entry.permission is Permission.DENY else _for_reading(entry)
+        if copied is not None:
+            found.add(replace(copied, name=flow.naming.in_target(entry.name)))
+    denials = Authorizer(entry for entry in entries if is_pattern(entry) and entry.permission is Permission.DENY)
+    for topic in filter(flow.copies, topics):
+        for entry in denials.entries_on(ResourceKind.TOPIC, topic):
+            # A denial to write could stop the mirror itself.
+            if (copied := _for_reading(entry)) is not None:
+                found.add(replace(copied, name=flow.naming.in_target(topic), pattern=PatternType.LITERAL))
     return found
 
 
-def may_be_copied(flow: Flow, entry: Acl) -> bool:
-    """Whether the flow could have created this ACL of the target."""
+def _for_reading(entry: Acl) -> Acl | None:
+    if entry.operation is AclOperation.ALL:
+        return replace(entry, operation=AclOperation.READ)
+    return entry if entry.operation in _READING else None
+
+
+def is_on_copy(flow: Flow, entry: Acl) -> bool:
+    """Whether an ACL of the target names the copy of a topic that the flow selects."""
     topic = flow.naming.in_source(entry.name)
-    return topic is not None and entry in entries_for_copies(flow, [replace(entry, name=topic)])
+    return not is_pattern(entry) and topic is not None and flow.copies(topic)
+
+
+def acl_changes(flow: Flow, wanted: AbstractSet[Acl], present: AbstractSet[Acl], owned: Mapping[Acl, Ownership]) -> AclChanges:
+    """What gives the target the `wanted` ACLs. It deletes only those that the flow owns, on topics that the flow still selects."""
+    created = set(wanted - present)
+    if flow.naming.keeps_names:
+        # The target's ACL may have been the original, which a reverse flow has copied to the source. Its deletion must not be undone.
+        created -= {entry for entry, ownership in owned.items() if ownership is Ownership.ADOPTED}
+    claimed = {entry: Ownership.CREATED for entry in created if owned.get(entry) is not Ownership.CREATED}
+    # The target's owner may rely on a denial that was already there.
+    claimed |= {entry: Ownership.ADOPTED for entry in wanted & present if entry not in owned and entry.permission is Permission.ALLOW}
+    released = {entry for entry in owned if entry not in wanted and is_on_copy(flow, entry)}
+    return AclChanges(claimed=claimed, created=created, deleted=released & present, released=released)

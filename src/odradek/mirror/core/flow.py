@@ -35,6 +35,10 @@ SETTINGS_EXCLUDED: Final = (
 )
 GROUPS_EXCLUDED: Final = "console-consumer-.*,connect-.*,__.*"
 SCHEMAS_TOPIC: Final = "_schemas"
+ALLOW_OPEN_TARGET: Final = "allow.open.target"
+HAS_PASSWORDS: Final = "it has the passwords of Connect's connectors; add its name to topics to copy them, or to topics.exclude"
+# The default name of Connect's config topic, and the names of its copies.
+_CONNECT_CONFIGS: Final = re.compile(r"(.*\.)?connect-configs")
 GROUPS_DEFAULT: Final = Choice(EVERYTHING.included, expressions(GROUPS_EXCLUDED))
 TOPICS_DEFAULT: Final = Choice(EVERYTHING.included, expressions(TOPICS_EXCLUDED))
 SETTINGS_EXCLUDED_DEFAULT: Final = Choice(expressions(SETTINGS_EXCLUDED))
@@ -54,6 +58,8 @@ class Flow:
     back: Choice | None = None
     copies_settings: bool = True
     access_interval_ms: int = 30_000
+    # Whether a secured source may be copied to a target without authentication or ACLs.
+    allows_open_target: bool = False
     with_heartbeats: bool = True
     replication_factor: int = 2
     refresh_interval_ms: int = 30_000
@@ -80,7 +86,17 @@ class Flow:
 
     def copies(self, topic: str) -> bool:
         """Whether the flow copies a source topic."""
+        if self.withholds(topic):
+            return False
         return is_copied(topic, self.topics, self.naming, with_heartbeats=self.with_heartbeats) and not self.would_loop(topic)
+
+    def may_copy_passwords(self, topic: str) -> bool:
+        """The passwords of a secured source's connectors are copied only if `topics` has the name of their topic."""
+        return not self.source.has_credentials or self.topics.names(topic)
+
+    def withholds(self, topic: str) -> bool:
+        """Whether a selected topic is skipped because its name shows that it has passwords."""
+        return _CONNECT_CONFIGS.fullmatch(topic) is not None and self.topics.takes(topic) and not self.may_copy_passwords(topic)
 
     def copy_of(self, partition: TopicPartition) -> TopicPartition:
         return TopicPartition(self.naming.in_target(partition.topic), partition.partition)

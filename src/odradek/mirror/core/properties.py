@@ -13,7 +13,15 @@ from typing import Final, final
 
 from odradek.base.errors import SettingError
 from odradek.mirror.core.clusters import KINDS, MirroredCluster
-from odradek.mirror.core.flow import GROUPS_EXCLUDED, SCHEMAS_TOPIC, SETTINGS_EXCLUDED, TOPICS_EXCLUDED, Flow, expressions
+from odradek.mirror.core.flow import (
+    ALLOW_OPEN_TARGET,
+    GROUPS_EXCLUDED,
+    SCHEMAS_TOPIC,
+    SETTINGS_EXCLUDED,
+    TOPICS_EXCLUDED,
+    Flow,
+    expressions,
+)
 from odradek.mirror.core.topic_names import Choice, Naming
 
 CLUSTERS: Final = "clusters"
@@ -32,6 +40,7 @@ DEFAULTS: Final[Mapping[str, str]] = {
     "sync.topic.configs.enabled": "true",
     "sync.topic.acls.enabled": "true",
     "sync.topic.acls.interval.seconds": "30",
+    ALLOW_OPEN_TARGET: "false",
     "heartbeats.replication.enabled": "true",
     "groups": ".*",
     "groups.exclude": GROUPS_EXCLUDED,
@@ -175,6 +184,7 @@ def _flow(settings: _Settings, source: MirroredCluster, target: MirroredCluster)
         settings_excluded=Choice(settings.expressions("config.properties.exclude")),
         copies_settings=settings.flag("sync.topic.configs.enabled"),
         access_interval_ms=settings.interval_ms("sync.topic.acls"),
+        allows_open_target=settings.flag(ALLOW_OPEN_TARGET),
         with_heartbeats=settings.flag("heartbeats.replication.enabled"),
         replication_factor=settings.number("replication.factor"),
         refresh_interval_ms=settings.number("refresh.topics.interval.seconds") * 1_000,

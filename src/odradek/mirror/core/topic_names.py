@@ -11,6 +11,8 @@ import re
 from dataclasses import dataclass
 from typing import Final, final
 
+from odradek.base.java.regex import compile_pattern
+
 HEARTBEATS: Final = "heartbeats"
 # Internal topics are never copied, regardless of the settings.
 _INTERNAL_PREFIXES: Final = ("__", ".")
@@ -68,6 +70,10 @@ class Choice:
 
     def takes(self, name: str) -> bool:
         return any(one.fullmatch(name) for one in self.included) and not any(one.fullmatch(name) for one in self.excluded)
+
+    def names(self, name: str) -> bool:
+        """Whether an `included` pattern is this very topic name, whose dots may be escaped."""
+        return any(compile_pattern(text) in self.included for text in (name, name.replace(".", r"\.")))
 
 
 def is_copied(topic: str, choice: Choice, naming: Naming, *, with_heartbeats: bool = True) -> bool:
