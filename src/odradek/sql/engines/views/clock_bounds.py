@@ -25,6 +25,18 @@ _RISING: Final = {
 # length, because the operand can be truncated.
 _ZONE_SLACK_MS: Final = 4 * 3_600_000
 _MONTH_SLACK_MS: Final = 8 * DAY_MS
+# The most that DATE_TRUNC takes away.
+_TRUNCATED_MS_MAX: Final = {
+    "second": 1_000,
+    "minute": 60_000,
+    "hour": 3_600_000,
+    "day": DAY_MS,
+    "week": 7 * DAY_MS,
+    "month": 31 * DAY_MS,
+    "quarter": 92 * DAY_MS,
+    "year": 366 * DAY_MS,
+}
+_NUMBER_FUNCTIONS: Final = ("UNIX_TIMESTAMP", "EXTRACT", "DATE_PART")
 
 
 def is_clock(node: Expression) -> bool:
@@ -46,6 +58,44 @@ def slack_ms(bound: Expression, algebra: Algebra) -> int | None:
     if others or (inner := slack_ms(operand, algebra)) is None or (own := _own_slack_ms(bound, operand, algebra)) is None:
         return None
     return None if own and any(map(_slows_time, walk(operand))) else inner + own
+
+
+def lookback_ms(bound: Expression) -> int | None:
+    """Return the most by which a bound can be before the clock, or None if that is not known. A number must be in epoch milliseconds."""
+    match bound:
+        case FunctionCall("NOW" | "CURRENT_TIMESTAMP" | "UNIX_TIMESTAMP", ()):
+            return 0
+        case FunctionCall("CURRENT_DATE", ()):
+            return DAY_MS
+        case Arithmetic("*", FunctionCall("EXTRACT" | "DATE_PART", (Literal("epoch" | "EPOCH"), operand)), Literal(1000)):
+            own_ms: int | None = 0
+        case FunctionCall("DATE_TRUNC", (Literal(str() as unit), operand)):
+            own_ms = _TRUNCATED_MS_MAX.get(unit.lower())
+        case Cast(operand, target_type):
+            own_ms = DAY_MS if target_type == DATE else 0
+        case Arithmetic("-", operand, shift):
+            own_ms = _length_ms(shift, operand)
+        case _:
+            return None
+    inner_ms = lookback_ms(operand)
+    return None if own_ms is None or inner_ms is None else own_ms + inner_ms
+
+
+def _length_ms(shift: Expression, operand: Expression) -> int | None:
+    """The most that subtracting a constant from `operand` takes away."""
+    match shift:
+        case Interval():
+            return shift.months * _TRUNCATED_MS_MAX["month"] + shift.ms
+        case Cast(Literal(str() as text), target_type) if target_type == INTERVAL:
+            with suppress(ValueError):
+                months, days, micros = intervals.parts(text)
+                return months * _TRUNCATED_MS_MAX["month"] + days * DAY_MS + micros // 1_000
+        case Cast(Literal(int()) as number):
+            return _length_ms(number, operand)
+        case Literal(int() as count):
+            is_ms = any(isinstance(node, FunctionCall) and node.name in _NUMBER_FUNCTIONS for node in walk(operand))
+            return count if is_ms else count * DAY_MS
+    return None
 
 
 def _slows_time(node: Expression) -> bool:

@@ -9,6 +9,8 @@ from typing import Final
 
 from odradek.sql.engines.views.algebra import Algebra
 from odradek.sql.engines.views.domains import is_exact
+from odradek.sql.engines.views.expiry import find_expiries
+from odradek.sql.engines.views.late_expiry import with_late_expiry
 from odradek.sql.engines.views.lowering import Lowering
 from odradek.sql.engines.views.plan import ROW_ID, ViewPlan, too_many_steps
 from odradek.sql.engines.views.pushdown import Pushdown
@@ -116,7 +118,12 @@ def _plan(query: tree.Query, shared: Shared, kept_key: Sequence[str]) -> ViewPla
     key = _record_key(algebra.unique_keys(relation), outputs, kept_key)
     columns = tuple(Column(one.name, one.type, "key" if index in (key or ()) else "value") for index, one in enumerate(outputs))
     values = [one for one, column in zip(outputs, columns, strict=True) if column.part == "value"]
-    lowering.finish(relation, None if key is None else [outputs[index] for index in key], values)
+    keys = None if key is None else [outputs[index] for index in key]
+    lowering.finish(relation, keys, values)
+    # A view that may have state keeps its steps, and gets a warning instead.
+    if find_expiries(lowering.steps).harmful and not algebra.keeps_first_rules:
+        lowering = Lowering(algebra)
+        lowering.finish(with_late_expiry(relation, algebra), keys, values)
     return ViewPlan(lowering.steps, columns, (_UNORDERED,) * bool(query.order_by) + tuple(algebra.notices))
 
 

@@ -31,6 +31,7 @@ from odradek.sql.runtime.ddl.topics import topic_to_create
 from odradek.sql.runtime.ddl.view_bindings import inherited_bindings
 from odradek.sql.runtime.ddl.view_circuits import circuit_database
 from odradek.sql.runtime.ddl.view_consistency import with_consistency
+from odradek.sql.runtime.ddl.view_expiry import check_expiry, expiry_warning
 from odradek.sql.runtime.ddl.view_inputs import has_other_input_types, has_wider_topic_column, read_steps, retyped_columns
 from odradek.sql.runtime.ddl.view_migrations import input_changes, is_outdated
 from odradek.sql.runtime.ddl.view_precisions import declared_precisions
@@ -210,7 +211,7 @@ def _view_query(statement: CreateView, text: str, catalog: Catalog, facts: Facts
         histories=facts.topic_histories(view.topics),
         is_forced=clause.choice("FORCE", ("TRUE", "FALSE")) == "TRUE" and _may_force(catalog, facts),
         follows_input_types=FOLLOWS_INPUT_TYPES in facts.recorded,
-        plan_warning=_plan_warning(pinned, catalog, facts),
+        plan_warning=_plan_warning(pinned, catalog, facts) or expiry_warning(view, catalog, facts.dialect),
         follows_names=_BINDS_IDENTITIES not in facts.recorded[VIEW_PLAN],
         statement=pinned,
         source_names=tuple(one.name for one in sources),
@@ -248,6 +249,8 @@ def _new_plan(statement: CreateView, clause: WithClause, catalog: Catalog, facts
     retention_ms, may_have_state = clause.duration_ms("RETENTION"), facts.view_may_have_state
     view = plan_view(query, sources.find, facts.functions, retention_ms=retention_ms, kept_key=kept_key, keeps_first_rules=may_have_state)
     require_collations(view)
+    if not may_have_state and facts.replanned is None:
+        check_expiry(statement, view, catalog, facts.dialect)
     if facts.replanned is not None or (replaced is not None and _has_new_input_types(replaced, view, catalog)):
         facts.recorded[FOLLOWS_INPUT_TYPES] = True
     reads = read_steps(view)

@@ -19,6 +19,8 @@ DEFAULTS = SqlSettings(VIEW_SETTINGS | {"auto.offset.reset": "earliest"})
 FUNCTIONS = Functions()
 # The forms that the generator draws and docs/reference/views.md lists as rejected: a pattern of the query, and a part of the error.
 DOCUMENTED_REJECTIONS = {r"\bFULL (OUTER )?JOIN\b": "a comparison of NOW() with both sides of this join"}
+# A view that combines the windows of another view with a retention. `test_expiry.py` checks which those are.
+EXPIRY_REJECTION = "deletes old rows, which would change the rows of this view"
 
 
 class Planned:
@@ -76,6 +78,8 @@ def without_documented_rejections(case, counts):
     for pattern, message in DOCUMENTED_REJECTIONS.items():
         names = [view.name for view in case.views if re.search(pattern, view.text)]
         removed |= {name for name, error in Planned(case.only(names)).rejected.items() if name in names and message in str(error)}
+    if any("RETENTION" in view.statement for view in case.views):
+        removed |= {name for name, error in Planned(case).rejected.items() if EXPIRY_REJECTION in str(error)}
     for view in case.views:
         if view.name in removed or any(map(view.reads, removed)):
             counts["documented rejections" if view.name in removed else "readers of rejected views"] += 1

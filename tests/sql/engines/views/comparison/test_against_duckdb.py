@@ -20,7 +20,7 @@ def compare(case, mode):
 
 
 def check(seed, mode):
-    case, _ = generate(seed)
+    case = without_documented_rejections(generate(seed)[0], Counter())
     assert [describe(case.only([one.view]), one) for one in compare(case, mode)] == []
 
 
