@@ -182,6 +182,9 @@ class SimulatedFileSystem:
         self.begin(Operation.LOOK, path)
         return self._file(path).modified_ms
 
+    def set_modified_ms(self, path: str, time_ms: int) -> None:
+        self._file(path).modified_ms = time_ms
+
     def stamp(self, path: str) -> tuple[int, int]:
         self.begin(Operation.LOOK, path)
         stored = self._find(path)

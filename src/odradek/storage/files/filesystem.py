@@ -99,6 +99,8 @@ class FileSystem(Protocol):
         """When the file was last written, in milliseconds since 1970."""
         ...
 
+    def set_modified_ms(self, path: str, time_ms: int) -> None: ...
+
     def stamp(self, path: str) -> tuple[int, int]:
         """Two numbers, at least one of which changes when the file or the directory's entries change."""
         ...
@@ -386,6 +388,10 @@ class RealFileSystem:
 
     def modified_ms(self, path: str) -> int:
         return os.stat(path).st_mtime_ns // 1_000_000
+
+    def set_modified_ms(self, path: str, time_ms: int) -> None:
+        time_ns = time_ms * 1_000_000
+        os.utime(path, ns=(time_ns, time_ns))
 
     def stamp(self, path: str) -> tuple[int, int]:
         status = os.stat(path)

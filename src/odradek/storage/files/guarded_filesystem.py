@@ -87,6 +87,9 @@ class GuardedFileSystem:
     def modified_ms(self, path: str) -> int:
         return self._call(path, partial(self.unguarded.modified_ms, path), is_read=True)
 
+    def set_modified_ms(self, path: str, time_ms: int) -> None:
+        self._call(path, partial(self.unguarded.set_modified_ms, path, time_ms))
+
     def stamp(self, path: str) -> tuple[int, int]:
         return self._call(path, partial(self.unguarded.stamp, path), is_read=True)
 

@@ -109,6 +109,9 @@ class MemoryFileSystem:
     def modified_ms(self, path: str) -> int:
         return self._file(path).modified_ms
 
+    def set_modified_ms(self, path: str, time_ms: int) -> None:
+        self._file(path).modified_ms = time_ms
+
     def stamp(self, path: str) -> tuple[int, int]:
         # The stamp is based on the content, because the clock may not advance.
         if path not in self._directories:
