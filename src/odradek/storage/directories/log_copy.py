@@ -75,6 +75,7 @@ class LogCopy:
                 raise OSError(f"{self._source}/{name} ends at {position} and should have {size} bytes")
             target.append(data)
             position += len(data)
+        self._filesystem.set_modified_ms(f"{self.target}/{name}", self._filesystem.modified_ms(f"{self._source}/{name}"))
         target.fsync()
         self._size_by_segment[name] = position
 
