@@ -142,10 +142,6 @@ def test_restore_needs_space_for_every_replica(restore, tmp_path, monkeypatch):
     assert restore("--data one").code == 0
 
 
-def test_plan_names_the_topics_that_retention_would_empty(restore):
-    assert "expired since the point, including all of orders\n" in restore("--data new --dry-run").out
-
-
 def test_shorter_retention_of_a_node_is_reported(restore, tmp_path):
     (tmp_path / "server.properties").write_text(f"{PROPERTIES}log.retention.hours=1\n")
 

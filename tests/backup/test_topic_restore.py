@@ -361,11 +361,11 @@ def test_smaller_cluster_with_other_defaults_keeps_the_meaning_of_the_settings()
         await site.start(other=NewTopic(1))
         warned = await restore(site, is_dry_run=True)
         assert warned.settings == {"min.insync.replicas": "1", "retention.ms": str(10 * DAY_MS)}
-        assert "can delete restored records within a day" in warned.warnings[-1]
+        assert not [warning for warning in warned.warnings if "can delete" in warning]
 
         plan = await restore(site, settings={"retention.ms": "-1"})
 
-        assert plan.warnings == warned.warnings[:-1]
+        assert plan.warnings == warned.warnings
         assert await own_settings(site, "orders") == {"min.insync.replicas": "1", "retention.ms": "-1"}
         assert await values_in(site.east) == ["a"]
 

@@ -360,3 +360,12 @@ def test_deleting_a_segment_by_time_does_not_visit_the_others() -> None:
 
     assert found.segments == [shelf.log.segments.first]
     assert len(segments.mock_calls) < 10
+
+
+def test_segment_with_old_timestamps_expires_by_its_last_write():
+    shelf = Shelf(LogConfiguration(retention_ms=5000))
+    shelf.append(b"backfill", timestamp=1)
+    shelf.log.high_watermark = 1
+
+    assert retain(shelf.log, START_MS + 5000) == 0
+    assert retain(shelf.log, START_MS + 5001) == 1

@@ -24,7 +24,7 @@ SEGMENT_SIZES = (BATCH_SIZE, 2 * BATCH_SIZE, 5 * BATCH_SIZE + 7)
 
 @dataclass
 class Model:
-    """Batches of equal size, by their timestamps."""
+    """Batches of equal size, by the later of their timestamp and their write."""
 
     timestamps: list[int] = field(default_factory=list)
     log_start_offset: int = 0
@@ -72,7 +72,7 @@ class RetentionRun:
     def append(self, age_ms: int) -> None:
         timestamp = self.shelf.clock.now_ms() - age_ms
         self.shelf.append(*[VALUE] * RECORDS_PER_BATCH, timestamp=timestamp)
-        self.model.timestamps.append(timestamp)
+        self.model.timestamps.append(max(timestamp, self.shelf.clock.now_ms()))
 
     def advance(self, elapsed_ms: int) -> None:
         self.shelf.clock.advance(elapsed_ms)

@@ -166,12 +166,7 @@ def test_produce_suggests_and_applies_type_inference():
 @pytest.mark.parametrize(
     ("days", "setting", "warning"),
     [
-        (30, "cleanup.policy=compact,delete", "within minutes"),
-        (6.5, "cleanup.policy=delete", "within a day"),
-        (2, "cleanup.policy=delete", None),
-        (31, "retention.ms=-1", None),
-        (32, "cleanup.policy=compact", None),
-        (33, "message.timestamp.type=LogAppendTime", None),
+        (30, "cleanup.policy=delete", None),
         (0, "retention.bytes=1000000", "retention.bytes=-1"),
     ],
 )

@@ -69,6 +69,7 @@ TASKS: Final[Mapping[str, Failure]] = {
     "stale metadata": Failure(AGAIN, "a broker with stale metadata stops or resumes serving a second later"),
     "flush watch": Failure(AGAIN, "a recovery point that is not advancing is reported half a minute later"),
     "log housekeeping": Failure(AGAIN, "retention, flushes and checkpoints come a second later"),
+    "write times": Failure(AGAIN, "a copied segment gets the time of its original a second later"),
     "log cleaner": Failure(AGAIN, "compaction starts a second later"),
     "compaction of a log": Failure(GIVEN_UP, "one log is compacted later"),
     "log scrubber": Failure(AGAIN, "the check of the segments restarts after its initial delay"),

@@ -26,6 +26,7 @@ from odradek.broker.logs.problems import problems_of
 from odradek.broker.logs.scrub_state import ScrubState
 from odradek.broker.logs.scrubber import Scrubber
 from odradek.broker.logs.timed_flush import TimedFlush
+from odradek.broker.logs.write_times import WriteTimes
 from odradek.broker.node import Node
 from odradek.broker.quorum.broker_peers import BrokerPeers
 from odradek.broker.quorum.stale_metadata import StaleMetadataWatch
@@ -99,6 +100,7 @@ class Upkeep:
         self.proposals = InSyncProposals(node.partitions, foundation.link, node.node_id, lambda: lifecycle.epoch, node.clock)
         cleaner_peers = CleanerPeers(node.node_id, node.partitions, node.metadata, brokers)
         self.cleaner = node.cleaner = LogCleaner(logs, node.configuration, node.clock, node.rng, tasks, cleaner_pool, peers=cleaner_peers)
+        self._write_times = WriteTimes(node.node_id, node.partitions, brokers)
         self.group_commit = GroupCommit(asyncio.get_running_loop(), node.pool)
         self._watch = DirectoryWatch(logs, node.partitions, lifecycle, metadata_directory=metadata_log_directory(node.settings))
         stall_timeout_s = node.settings[LOG_DIR_STALL_TIMEOUT_MS] / 1000
@@ -192,6 +194,7 @@ class Upkeep:
             self._tasks.keep(self._start_sync.run, name="log start offsets"),
             self._tasks.keep(self._last_leader_starts.run, name="log start offsets"),
             self._tasks.keep(partial(watch_truncated_files, node.logs, node.pool), name="log repair"),
+            self._tasks.keep(self._write_times.run, name="write times"),
         ]
         if node.settings[UNREACHABLE_TIMEOUT_MS] > 0:
             self._running.append(self._tasks.keep(self.reachability.run, name="reachability"))

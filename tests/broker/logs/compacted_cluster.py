@@ -24,14 +24,14 @@ SETTINGS = {
 CONFIGS = {"cleanup.policy": "compact", "delete.retention.ms": "1000", "max.compaction.lag.ms": "500"}
 
 
-def run(scenario):
+def run(scenario, settings=None):
     """Call `scenario(cluster, machine)`, where the machine creates clients."""
 
     async def with_machine(cluster):
         machine = Machine(cluster.scene, "operator", has_ledger=False)
         await machine.run(scenario(cluster, machine))
 
-    run_cluster(with_machine, SETTINGS, controllers_count=1)
+    run_cluster(with_machine, SETTINGS | (settings or {}), controllers_count=1)
 
 
 async def put(cluster, key, value):

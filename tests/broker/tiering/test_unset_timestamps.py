@@ -69,9 +69,10 @@ def test_copy_has_the_true_maximum_and_an_old_copy_is_kept_from_its_time():
 
 
 def test_local_retention_keeps_a_segment_whose_headers_omit_a_recent_record(monkeypatch):
-    log = Shelf(LogConfiguration(retention_ms=100)).log
+    log = Shelf(LogConfiguration(retention_ms=100, remote_storage_enable=True)).log
     add_segment(log, 1, 2)
     add_segment(log, 3, 950)
+    log.highest_remote_offset = log.log_end_offset - 1
     monkeypatch.setattr(type(log.location.filesystem), "modified_ms", lambda *_: 960)
     assert old_segments(log, 1_000).segments == []
     assert segments_to_scan(log, 1_061) == []

@@ -73,8 +73,7 @@ def test_copy_has_the_same_records_and_settings() -> None:
 
     dry = done("odradek topic copy source target --dry-run")
     assert dry.out == "41 offsets of 3 partitions would be copied to target\n"
-    warning, summary = done("odradek topic copy source target").err.splitlines()
-    assert ("too old for retention.ms=123456789" in warning, summary) == (True, "41 records copied to target")
+    assert done("odradek topic copy source target").err == "41 records copied to target\n"
 
     originals, copies = (
         sorted(rows(f"odradek consume {topic} -e"), key=lambda record: (record["partition"], record["offset"]))

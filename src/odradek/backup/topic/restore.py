@@ -45,8 +45,6 @@ WRITING: Final = "writing"
 MERGING_BYTES: Final = 32 << 20
 MERGED_BYTES_MIN: Final = 4 << 10
 MERGED_BYTES_MAX: Final = 256 << 10
-# Retention that deletes restored records within this time is worth a warning.
-SOON_MS: Final = 86_400_000
 _STREAMS_SUFFIXES: Final = ("-changelog", "-repartition")
 
 
@@ -134,7 +132,7 @@ class TopicRestore:
         )
         await self._survey(plan, topic_id, topic)
         self._translate(plan, topic)
-        warnings += _retention_warnings(plan, effective, self._now_ms())
+        warnings += _retention_warnings(plan, effective)
         for group in plan.groups:
             group.problem = await restore_offsets(self._admin, group, request.target, is_dry_run=True)
         return plan
@@ -292,20 +290,10 @@ def _exists(name: str) -> BackupError:
     )
 
 
-def _retention_warnings(plan: Plan, effective: Mapping[str, str], now_ms: int) -> list[str]:
-    """Retention measures a record's age from its timestamp, so the time since the point counts too."""
-    if "delete" not in effective.get("cleanup.policy", "delete"):
+def _retention_warnings(plan: Plan, effective: Mapping[str, str]) -> list[str]:
+    retention_bytes = int(effective.get("retention.bytes", -1))
+    is_exceeded = 0 <= retention_bytes < max(survey.committed.size_bytes for survey in plan.surveys)
+    if not is_exceeded or "delete" not in effective.get("cleanup.policy", "delete"):
         return []
-    retention_ms = int(effective.get("retention.ms", -1))
-    oldest_ms = min((survey.committed.oldest_ms for survey in plan.surveys if survey.committed.oldest_ms is not None), default=None)
-    causes = {}
-    if oldest_ms is not None and retention_ms >= 0:
-        left_ms = oldest_ms + retention_ms - now_ms
-        if left_ms < min(SOON_MS, retention_ms // 2):
-            causes["retention.ms"] = "within minutes" if left_ms <= 0 else "within a day"
-    if 0 <= int(effective.get("retention.bytes", -1)) < max(survey.committed.size_bytes for survey in plan.surveys):
-        causes["retention.bytes"] = "within minutes"
-    return [
-        f"{name}={effective[name]} can delete restored records {when}; to keep them, restore with --set {name}=-1"
-        for name, when in causes.items()
-    ]
+    remedy = "to keep them, restore with --set retention.bytes=-1"
+    return [f"retention.bytes={retention_bytes} can delete restored records within minutes; {remedy}"]

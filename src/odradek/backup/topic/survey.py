@@ -38,11 +38,6 @@ class _Tally:
     first_offset: int
     counts: Counter[int] = field(default_factory=Counter)
     size_bytes: int = 0
-    oldest_ms: int | None = None
-
-    def include_time(self, timestamp_ms: int | None) -> None:
-        if timestamp_ms is not None and timestamp_ms >= 0 and (self.oldest_ms is None or timestamp_ms < self.oldest_ms):
-            self.oldest_ms = timestamp_ms
 
 
 @final
@@ -85,7 +80,6 @@ class PartitionSurvey:
             offsets = (record.offset for record in decode_records(batch) if record.offset >= self.start)
             tally.counts.update(bisect_right(self._boundaries, offset) for offset in offsets)
         tally.size_bytes += header.size
-        tally.include_time(header.max_timestamp)
 
     def end_transaction(self, producer_id: int, *, is_committed: bool) -> None:
         tally = self._open.pop(producer_id, None)
@@ -96,7 +90,6 @@ class PartitionSurvey:
             return
         self.committed.counts.update(tally.counts)
         self.committed.size_bytes += tally.size_bytes
-        self.committed.include_time(tally.oldest_ms)
 
 
 @final

@@ -21,7 +21,8 @@ from odradek.broker.configs import description
 from odradek.broker.configs.log_levels import levels
 from odradek.broker.handlers.broker_probes import brokers_to_probe, probe_brokers
 from odradek.broker.handlers.controller_probes import probe_voters, voters_to_probe
-from odradek.broker.logs import cleaner_progress
+from odradek.broker.logs import cleaner_progress, write_times
+from odradek.broker.logs.peer_queries import entries_of
 from odradek.broker.node import Node
 from odradek.broker.requests.context import RequestContext
 from odradek.broker.requests.large_responses import EncodedArray
@@ -88,9 +89,12 @@ def _result(
     node: Node, request: DescribeConfigsRequest, resource: DescribeConfigsResource, context: RequestContext
 ) -> DescribeConfigsResult:
     result = DescribeConfigsResult(resource_type=resource.resource_type, resource_name=resource.resource_name)
-    if _is_progress_query(node, resource):
+    if _is_peer_query(node, resource, cleaner_progress.KEY_PREFIX):
         progress_of = None if node.cleaner is None else node.cleaner.progress_of
         result.configs = cleaner_progress.progress_entries(resource.configuration_keys or (), progress_of)
+        return result
+    if _is_peer_query(node, resource, write_times.KEY_PREFIX):
+        result.configs = entries_of(write_times.write_time_values(resource.configuration_keys or (), node.partitions))
         return result
     wanted = description.Wanted(
         keys=frozenset(resource.configuration_keys or ()),
@@ -132,11 +136,11 @@ def _is_visible(node: Node, context: RequestContext, topic: str) -> bool:
     return node.access is None or node.access.may(context, AclOperation.DESCRIBE, ResourceKind.TOPIC, topic)
 
 
-def _is_progress_query(node: Node, resource: DescribeConfigsResource) -> bool:
+def _is_peer_query(node: Node, resource: DescribeConfigsResource, prefix: str) -> bool:
     keys = resource.configuration_keys
     if not keys or resource.resource_type != ResourceType.BROKER or resource.resource_name != str(node.node_id):
         return False
-    return all(key.startswith(cleaner_progress.KEY_PREFIX) for key in keys)
+    return all(key.startswith(prefix) for key in keys)
 
 
 def _stalled_tables(node: Node, context: RequestContext) -> DescribeConfigsResourceResult:

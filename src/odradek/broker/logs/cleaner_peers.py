@@ -18,7 +18,8 @@ from dataclasses import field
 from typing import Final, final
 
 from odradek.base.quick_dataclass import dataclass
-from odradek.broker.logs.cleaner_progress import PARTITIONS_PER_REQUEST_MAX, NoProgress, Progress, query_progress
+from odradek.broker.logs.cleaner_progress import Progress, query_progress
+from odradek.broker.logs.peer_queries import KEYS_PER_REQUEST_MAX, NoReport
 from odradek.broker.quorum.broker_peers import BrokerPeers
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
 from odradek.broker.replicas.partition import Partition
@@ -35,7 +36,7 @@ log = logging.getLogger(__name__)
 NAMED_TOPICS_MAX: Final = 5
 
 # By broker id.
-_Reports = dict[int, Progress | NoProgress]
+_Reports = dict[int, Progress | NoReport]
 
 
 @dataclass(slots=True)
@@ -103,8 +104,8 @@ class CleanerPeers:
                 watched[partition] = state
         released = []
         partitions = list(watched)
-        for start in range(0, len(partitions), PARTITIONS_PER_REQUEST_MAX):
-            for partition, reports in (await self._query(partitions[start : start + PARTITIONS_PER_REQUEST_MAX])).items():
+        for start in range(0, len(partitions), KEYS_PER_REQUEST_MAX):
+            for partition, reports in (await self._query(partitions[start : start + KEYS_PER_REQUEST_MAX])).items():
                 state = watched[partition]
                 bounds = self._assess(partition, state, reports)
                 if state.withheld_count and bounds.exceeds(state.bounds):
@@ -162,9 +163,9 @@ class CleanerPeers:
         state.stalled_replicas, state.isr = [], registration.isr
         clean_offsets = {}
         for replica in self._peers_of(partition):
-            report = reports.get(replica, NoProgress.UNAVAILABLE)
-            is_working = replica in registration.isr and report is not NoProgress.UNAVAILABLE
-            if isinstance(report, NoProgress):
+            report = reports.get(replica, NoReport.UNAVAILABLE)
+            is_working = replica in registration.isr and report is not NoReport.UNAVAILABLE
+            if isinstance(report, NoReport):
                 clean_offsets[replica] = LONG_MAX if is_working else 0
             else:
                 clean_offsets[replica] = report.clean_offset if report.partition_epoch == registration.partition_epoch else 0
@@ -212,7 +213,7 @@ class CleanerPeers:
             if broker is None or broker.is_fenced:
                 return
             results = await query_progress(self._brokers, broker_id, hosted)
-            self._is_denied = NoProgress.DENIED in results
+            self._is_denied = NoReport.DENIED in results
             for partition, result in zip(hosted, results, strict=True):
                 reports[partition][broker_id] = result
 

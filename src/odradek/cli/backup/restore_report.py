@@ -22,16 +22,13 @@ from odradek.config.broker.table import BROKER_SETTINGS
 from odradek.config.settings import Settings
 from odradek.config.topic.followed_defaults import followed_defaults
 from odradek.config.topic.remote_rules import has_remote_storage
-from odradek.config.topic.settings import CLEANUP_POLICY, ODRADEK_ICEBERG_ENABLE, RETENTION_MS
-from odradek.config.topic.table import topic_values
+from odradek.config.topic.settings import ODRADEK_ICEBERG_ENABLE
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.standby_state import DYNAMIC_DEFAULT, values_under
 from odradek.standby.snapshot import PartitionKey
 from odradek.tables.table_location import OWNER_PROPERTY
 
 TOPICS_SHOWN_MAX: Final = 5
-OLD_POINT_MS: Final = 600_000
-DAY_MS: Final = 86_400_000
 # For a log's directory, indexes and checkpoints.
 LOG_OVERHEAD_BYTES: Final = 32 << 10
 INDEX_RATIO: Final = 0.01
@@ -55,16 +52,6 @@ def plan_lines(state: ClusterState, plan: RestorePlan, size_bytes: int, now_ms: 
             f"note: the Iceberg tables of {abbreviated(tables, TOPICS_SHOWN_MAX)} continue once you set their property "
             f"{OWNER_PROPERTY}={plan.cluster_id}/{plan.generation}"
         )
-    if age_ms > OLD_POINT_MS:
-        defaults = Settings.of(BROKER_SETTINGS, state.metadata.configs.of_cluster())
-        expired = sorted(name for name in configs if _has_expired(topic_values(configs[name], defaults), age_ms))
-        every = f", including all of {abbreviated(expired, TOPICS_SHOWN_MAX)}" if expired else ""
-        yield f"note: soon after the start, retention deletes the records that have expired since the point{every}"
-        yield f"  To keep them, start with log.initial.task.delay.ms={DAY_MS}, and raise retention.ms within a day."
-
-
-def _has_expired(topic: Settings, age_ms: int) -> bool:
-    return "delete" in topic[CLEANUP_POLICY] and 0 <= topic[RETENTION_MS] < age_ms
 
 
 def changed_default_lines(state: ClusterState, settings: Settings) -> Iterator[str]:

@@ -62,7 +62,6 @@ class RecordWriting:
         self._delimiter = options.key_delimiter
         self._line, self._source = status_line(), InputProgress()
         self._count = 0
-        self._oldest_ms: int | None = None
         self._retention_warning: str | None = None
         self._error: ClientError | None = None
         # The block being sent, its file, and the number of lines before it in that file.
@@ -109,7 +108,7 @@ class RecordWriting:
     async def warn_of_retention(self) -> None:
         if self._retention_warning is None:
             topic, size_bytes = self._options.topic, self._producer.statistics().bytes
-            self._retention_warning = await self._producer.retention_warning(topic, oldest_ms=self._oldest_ms, size_bytes=size_bytes)
+            self._retention_warning = await self._producer.retention_warning(topic, size_bytes=size_bytes)
             if self._retention_warning is not None:
                 print(f"warning: {self._retention_warning}", file=sys.stderr)
 
@@ -172,8 +171,6 @@ class RecordWriting:
         time_ms = record.timestamp_ms if options.time_from is None else self._timestamp_ms(record)
         if options.timestamp is not None:
             time_ms = options.timestamp
-        if time_ms is not None and (self._oldest_ms is None or time_ms < self._oldest_ms):
-            self._oldest_ms = time_ms
         if self._encode_key is not None and key is not None:
             key = self._encoded(self._encode_key, key, record, named, "the key of record")
         if self._encode_value is not None and value is not None:

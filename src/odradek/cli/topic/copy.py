@@ -164,7 +164,6 @@ async def _pump(
     line = status_line()
     began_s = shown_s = time.monotonic()
     copied = read = 0
-    oldest_ms: int | None = None
     under_way: list[Delivery] = []
     with interruption() as stopped:
         while not stopped.is_set() and not _has_reached(consumer.positions(), ends):
@@ -174,8 +173,6 @@ async def _pump(
             for record in records if select is None else await asyncio.to_thread(select, records):
                 under_way.append(await _send(producer, options.target, record, keeps_partition=keeps_partitions))
                 copied += 1
-                if record.timestamp_ms >= 0 and (oldest_ms is None or record.timestamp_ms < oldest_ms):
-                    oldest_ms = record.timestamp_ms
             under_way = _still_under_way(under_way)
             if (now_s := time.monotonic()) - shown_s > SHOW_EVERY_S and read:
                 shown_s = now_s
@@ -184,9 +181,7 @@ async def _pump(
         await producer.flush()
         _still_under_way(under_way)
         line.clear()
-    if copied and (
-        warning := await producer.retention_warning(options.target, oldest_ms=oldest_ms, size_bytes=producer.statistics().bytes)
-    ):
+    if copied and (warning := await producer.retention_warning(options.target, size_bytes=producer.statistics().bytes)):
         print(f"warning: {warning}", file=sys.stderr)
     omitted = "" if select is None else f", {read - copied:,} omitted by --where"
     print(f"{copied:,} record{'s' * (copied != 1)} copied to {options.target}{omitted}", file=sys.stderr)

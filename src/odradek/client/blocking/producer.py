@@ -218,13 +218,13 @@ class Producer(PerProcessClient[asynchronous_producer.Producer[Any, Any]], Gener
         """
         return self._opened().run(self._client.send_frame(topic, frame, key=key, timestamp=timestamp, serializer=serializer))
 
-    def retention_warning(self, topic: str, *, oldest_ms: int | None = None, size_bytes: int = 0) -> str | None:
-        """Return a warning with the remedy if the topic's retention is about to delete a load with this oldest timestamp and size.
+    def retention_warning(self, topic: str, *, size_bytes: int = 0) -> str | None:
+        """Return a warning with the remedy if the topic's `retention.bytes` is about to delete a load of this size.
 
-        >>> "retention.ms=-1" in (producer.retention_warning("drinks", oldest_ms=0) or "")
+        >>> producer.retention_warning("drinks", size_bytes=1 << 30) is None
         True
         """
-        return self._opened().run(self._client.retention_warning(topic, oldest_ms=oldest_ms, size_bytes=size_bytes))
+        return self._opened().run(self._client.retention_warning(topic, size_bytes=size_bytes))
 
     def send_many(
         self,

@@ -33,10 +33,6 @@ class Block(NamedTuple):
     headers: list[list[Header]] | None
 
     @property
-    def oldest_ms(self) -> int | None:
-        return min((one for one in self.timestamps_ms or () if one is not None), default=None)
-
-    @property
     def size_bytes(self) -> int:
         """An estimate from a sample of the values that are already serialized."""
         step = len(self.values) // _SIZE_SAMPLES + 1

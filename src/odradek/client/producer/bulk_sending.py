@@ -44,7 +44,7 @@ class BulkSending(RecordSending[SentKey, SentValue]):
         """Wait until the topic is known."""
 
     @abstractmethod
-    async def retention_warning(self, topic: str, *, oldest_ms: int | None = None, size_bytes: int = 0) -> str | None:
+    async def retention_warning(self, topic: str, *, size_bytes: int = 0) -> str | None:
         """Why retention is about to delete a load."""
 
     @abstractmethod
@@ -146,7 +146,7 @@ class BulkSending(RecordSending[SentKey, SentValue]):
 
         self._check_may_send()
         blocks = frame_blocks(topic, frame, key, timestamp, serializer, self._has_serializers, partial(self._warn_of_frame, topic))
-        sent, count, size_bytes, oldest_times = BlockDelivery(), 0, 0, list[int]()
+        sent, count, size_bytes = BlockDelivery(), 0, 0
         with self._as_a_whole():
             # A serializer may block on its registry, and a stream on its source.
             while block := await asyncio.to_thread(next, blocks, None):
@@ -160,12 +160,10 @@ class BulkSending(RecordSending[SentKey, SentValue]):
                         raise
                     raise Misuse(f"row {count + taken - 1} of the frame (counted from 0): {error}") from error
                 size_bytes += block.size_bytes
-                if (oldest_ms := block.oldest_ms) is not None:
-                    oldest_times.append(oldest_ms)
         await self.flush()
         _raise_failed(sent.batches)
         _raise_first([delivery.error for delivery in sent.late])
-        if count and (warning := await self.retention_warning(topic, oldest_ms=min(oldest_times, default=None), size_bytes=size_bytes)):
+        if count and (warning := await self.retention_warning(topic, size_bytes=size_bytes)):
             self._warn_of_frame(topic, warning)
         return count
 

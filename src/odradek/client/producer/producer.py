@@ -448,15 +448,14 @@ class Producer(BulkSending[SentKey, SentValue], TransactionalSending, ClosedWhen
         await self.flush(timeout_s=timeout_s)
         self._failure_log.write()
 
-    async def retention_warning(self, topic: str, *, oldest_ms: int | None = None, size_bytes: int = 0) -> str | None:
-        """Return a warning with the remedy if the topic's retention is about to delete a load with this oldest timestamp and size.
+    async def retention_warning(self, topic: str, *, size_bytes: int = 0) -> str | None:
+        """Return a warning with the remedy if the topic's `retention.bytes` is about to delete a load of this size.
 
-        >>> "retention.ms=-1" in (await producer.retention_warning("drinks", oldest_ms=0) or "")
+        >>> await producer.retention_warning("drinks", size_bytes=1 << 30) is None
         True
         """
         partition_bytes = size_bytes // await self.partitions(topic)
-        age_ms = 0 if oldest_ms is None else self._time_ns() // 1_000_000 - oldest_ms
-        return await check_retention(self._requester, topic, age_ms, partition_bytes)
+        return await check_retention(self._requester, topic, partition_bytes)
 
     async def partitions(self, topic: str, *, timeout_s: float | None = None, refresh: bool = False) -> int:
         """Return the number of partitions of a topic.

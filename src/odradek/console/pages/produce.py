@@ -171,11 +171,7 @@ def import_file(page: Page) -> Change:
 
     async def run() -> str:
         await _check_target(page, None)
-        written = await _send(page, topic, records := await asyncio.to_thread(prepare), None)
-        if times_ms := [one.timestamp_ms for one in records if one.timestamp_ms is not None]:
-            async with page.access.producer(UPLOAD_BYTES_MAX) as producer:
-                if warning := await producer.retention_warning(topic, oldest_ms=min(times_ms)):
-                    notes.insert(0, f"Warning: {warning}")
+        written = await _send(page, topic, await asyncio.to_thread(prepare), None)
         return f"Imported {counted(len(written), 'record')} into {topic}." + "".join(f" {note}." for note in notes[:5])
 
     words = [*option("--key-from", key_field), *["--infer-types"] * infers_types, *_encoding_options(page, key_encoding, encoding)]

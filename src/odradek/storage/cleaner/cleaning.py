@@ -158,6 +158,7 @@ class Cleaning:
         made.end.mark_written()
         for aborted in self._rules.transactions.take_kept():
             made.transaction_index.append(aborted)
+        made.set_modified_ms(max(self._plan.filesystem.modified_ms(self._path_of(base_offset)) for base_offset in group))
         made.leave()
         # Create the transaction index even if it is empty, so that every old file is replaced, whichever of them survive a crash.
         made.transaction_index.handle.file(create=True)
@@ -173,9 +174,12 @@ class Cleaning:
         headers = (parse_header(part, 0) for part in parts if isinstance(part, bytes))
         return sum(header.size for header in headers if header.attributes & DELETE_HORIZON_FLAG and header.base_timestamp == horizon_ms)
 
+    def _path_of(self, base_offset: int) -> str:
+        return f"{self._plan.directory}/{offset_name(base_offset)}{LOG_SUFFIX}"
+
     def _blocks(self, base_offset: int, worker: KeyScan | BatchFilter) -> Iterator[None]:
         """Run `worker` over a segment, yielding after each block."""
-        path = f"{self._plan.directory}/{offset_name(base_offset)}{LOG_SUFFIX}"
+        path = self._path_of(base_offset)
         file = self._plan.filesystem.open(path)
         position, size = 0, self._plan.size_by_segment[base_offset]
         wanted = self._memory.block_bytes

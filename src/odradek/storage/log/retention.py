@@ -4,6 +4,9 @@ Segments are deleted whole, oldest first, without gaps, and never past the high 
 which therefore stays until they are written and replicated. Time and size limits apply if `cleanup.policy` contains delete. Segments below
 the log start are deleted under every policy.
 
+Unlike in Kafka, a segment expires only when its last write is older than the retention too. Otherwise a backfill of old timestamps would be
+deleted minutes after its acknowledgement. Whatever rewrites a segment must therefore keep the file's modification time.
+
 With tiered storage, `local.retention.ms` and `local.retention.bytes` apply to the local disk, and only copied segments are deleted. The log
 start does not move, because the records remain in the remote store.
 
@@ -85,7 +88,7 @@ def _has_only_deleted_records(log: Log, now_ms: int) -> bool:
 
 
 def segments_beyond_time(log: Log, now_ms: int, *, behind: int = 0, segments_max: int | None = None) -> list[Segment]:
-    """Segments whose latest record is older than `retention.ms`, skipping the first `behind` segments.
+    """Segments whose latest record and last write are older than `retention.ms`, skipping the first `behind` segments.
 
     A missing scan keeps a segment (`segments_to_scan`). So does a record with a future timestamp, unless the log is tiered.
     """
@@ -93,8 +96,8 @@ def segments_beyond_time(log: Log, now_ms: int, *, behind: int = 0, segments_max
 
 
 def segments_to_scan(log: Log, now_ms: int) -> list[Segment]:
-    """Segments that have expired unless their batch headers omit a later timestamp. `segment_times.scan` finds that out."""
-    if log.is_time_index_complete or not (log.configuration.is_deleted_by_retention or log.configuration.is_copied_to_remote):
+    """Tiered segments that have expired unless their batch headers omit a later timestamp. `segment_times.scan` finds that out."""
+    if log.is_time_index_complete or not log.configuration.is_copied_to_remote:
         return []
     found = _oldest_while(log, lambda segment: _is_expired(log, segment, now_ms) is not False, None)
     return [segment for segment in found if _is_expired(log, segment, now_ms) is None]
@@ -108,9 +111,13 @@ def _is_expired(log: Log, segment: Segment, now_ms: int) -> bool | None:
     latest = segment.max_timestamp().timestamp
     if _age_ms(log, segment, latest if latest >= 0 else segment.modified_ms(), now_ms) <= retention_ms:
         return False
+    is_stored_long_enough = now_ms - segment.modified_ms() > retention_ms
+    # The remote store keeps a tiered backfill, so it can leave the local disk.
+    if not is_stored_long_enough and not log.configuration.is_copied_to_remote:
+        return False
     omitted = omitted_timestamp(log, segment)
     if omitted is None:
-        return True if now_ms - segment.modified_ms() > retention_ms else None
+        return True if is_stored_long_enough else None
     return _age_ms(log, segment, omitted, now_ms) > retention_ms
 
 
@@ -142,6 +149,25 @@ def segments_beyond_size(log: Log, segments_max: int | None = None) -> list[Segm
         return True
 
     return _oldest_while(log, is_excess, segments_max)
+
+
+def roll_if_always_written(log: Log, now_ms: int) -> None:
+    """Roll an active segment that only its writes keep from expiring, once it is `segment.ms` old.
+
+    A segment's age is otherwise measured by its timestamps, so a producer whose clock has stopped would keep it forever.
+
+    Raises:
+        StorageFailure: the roll failed.
+        OSError: the disk could not be read.
+    """
+    configuration, active = log.configuration, log.segments.active
+    if not configuration.is_deleted_by_retention or configuration.retention_ms < 0 or active.is_resting or not active.size:
+        return
+    if now_ms - int(active.end.created_ms) <= configuration.segment_ms:
+        return
+    latest = active.max_timestamp().timestamp
+    if latest >= 0 and now_ms - active.modified_ms() <= configuration.retention_ms < now_ms - latest:
+        log.roll()
 
 
 def make_way(log: Log, now_ms: int) -> FlushWork | None:

@@ -215,6 +215,10 @@ class Segment:
     def modified_ms(self) -> int:
         return self.open_files.filesystem.modified_ms(self._stem() + LOG_SUFFIX if self._files is None else self._files.log.path)
 
+    def set_modified_ms(self, time_ms: int) -> None:
+        """Give a copy of records the time of their last write, from which retention counts."""
+        self.open_files.filesystem.set_modified_ms(self.log.path, time_ms)
+
     def read(
         self, offset: int, bytes_max: int, upper: tuple[int, int], *, at_least_one: bool, never_waits: bool = False
     ) -> LogSlice | None:

@@ -20,7 +20,7 @@ from odradek.storage.log.segment_times import omitted_timestamp
 from odradek.storage.producers.snapshot import encode_snapshot
 from odradek.storage.segment.segment import Segment
 from odradek.storage.tiered.lineage import epochs_between, with_records
-from odradek.storage.tiered.remote_segment import RemoteSegment, checked_id
+from odradek.storage.tiered.remote_segment import RemoteSegment, new_segment_id
 from odradek.storage.tiered.store import IndexType, ReadableFile, SegmentFiles
 
 
@@ -87,7 +87,7 @@ def describe(log: Log, candidate: Candidate, *, broker_id: NodeId, now_ms: int, 
     return RemoteSegment(
         topic_partition=log.topic_partition,
         topic_id=log.topic_id,
-        segment_id=checked_id(random_uuid(rng)) if omitted == NO_TIMESTAMP else random_uuid(rng),
+        segment_id=new_segment_id(random_uuid(rng), is_checked=omitted == NO_TIMESTAMP, written_ms=segment.modified_ms()),
         start_offset=segment.base_offset,
         end_offset=end_offset - 1,
         max_timestamp_ms=latest if latest >= 0 else segment.modified_ms(),

@@ -121,7 +121,7 @@ def _is_covered(remote: RemoteLog, segment: RemoteSegment, epochs: Sequence[Epoc
 def _hold_limits(found: Expiration, readable: Sequence[RemoteSegment], log: LogState, now_ms: int) -> None:
     excess = log.only_local_bytes + sum(segment.size for segment in readable) - log.retention_bytes if log.retention_bytes >= 0 else 0
     for segment in readable:
-        latest_ms = segment.max_timestamp_ms
+        latest_ms = max(segment.max_timestamp_ms, segment.written_ms)
         if not (log.trusts_timestamps or segment.is_checked):
             # Its headers may omit later records, but all of them were written before the copy.
             latest_ms = max(latest_ms, segment.event_timestamp_ms)

@@ -42,15 +42,19 @@ TRANSITIONS: Final[Mapping[SegmentState | None, frozenset[SegmentState]]] = {
 }
 
 
-# Kafka's record has no spare field, so the id's UUID version (8, "custom") marks a segment whose batches all have their maximum timestamp.
+# Kafka's record has no spare field, so the UUID version of the segment's id carries two facts. Kafka's ids have version 4.
+# A checked segment's batches all have their maximum timestamp. A timed id starts with the time of the last write, as a UUIDv7 does.
+_TIMED_VERSION: Final = 6
+_CHECKED_AND_TIMED_VERSION: Final = 7
 _CHECKED_VERSION: Final = 8
 _VERSION_BYTE: Final = 6
 
 
-def checked_id(random_id: Uuid) -> Uuid:
-    """The id for a segment that `is_checked`."""
-    marked = bytearray(random_id)
-    marked[_VERSION_BYTE] = _CHECKED_VERSION << 4 | marked[_VERSION_BYTE] & 0x0F
+def new_segment_id(random_id: Uuid, *, is_checked: bool, written_ms: int) -> Uuid:
+    """The id from which a segment gets its `is_checked` and `written_ms`."""
+    marked = bytearray(max(written_ms, 0).to_bytes(_VERSION_BYTE, "big") + random_id[_VERSION_BYTE:])
+    version = _CHECKED_AND_TIMED_VERSION if is_checked else _TIMED_VERSION
+    marked[_VERSION_BYTE] = version << 4 | marked[_VERSION_BYTE] & 0x0F
     return Uuid(bytes(marked))
 
 
@@ -80,7 +84,14 @@ class RemoteSegment:
     @property
     def is_checked(self) -> bool:
         """Whether `max_timestamp_ms` and the time index are known to cover every record (`storage.log.unset_timestamps`)."""
-        return self.segment_id[_VERSION_BYTE] >> 4 == _CHECKED_VERSION
+        return self.segment_id[_VERSION_BYTE] >> 4 in (_CHECKED_VERSION, _CHECKED_AND_TIMED_VERSION)
+
+    @property
+    def written_ms(self) -> int:
+        """When the last record was written to the log. It is -1 if Apache Kafka or a release before 0.8.0 has copied the segment."""
+        if self.segment_id[_VERSION_BYTE] >> 4 not in (_TIMED_VERSION, _CHECKED_AND_TIMED_VERSION):
+            return -1
+        return int.from_bytes(self.segment_id[:_VERSION_BYTE], "big")
 
     def end_offset_of(self, leader_epoch: int) -> int:
         """The last offset that this epoch has in the segment, if it has any."""

@@ -63,6 +63,7 @@ class _Patching:
         filesystem.unlink(path)
         try:
             await self._write(filesystem.open(path, create=True))
+            filesystem.set_modified_ms(path, segment.modified_ms())
             filesystem.rename(path, segment.log.path)
         except BaseException:
             # The paths of an offline log may already belong to another log.
