@@ -44,6 +44,7 @@ from odradek.storage.log.retention import (
     drop_old_segments,
     make_way,
     old_segments,
+    roll_if_always_written,
     segments_below_log_start,
     segments_to_scan,
 )
@@ -283,6 +284,8 @@ class LogHousekeeping:
     def _make_way(self, held: Log, now_ms: int, works: list[tuple[Log, FlushWork]]) -> bool:
         """Whether the log has segments to delete. Adds to `works` what must be durable before they are deleted."""
         try:
+            if not held.is_offline:
+                roll_if_always_written(held, now_ms)
             if held.is_offline or not old_segments(held, now_ms).segments:
                 return False
             work = make_way(held, now_ms)
