@@ -2,7 +2,7 @@
 
 `sendfile` blocks when a page is not cached, and so does the search for a fetch's first and last batch. That would block the event loop: a
 consumer that catches up on old data would raise the latency of every producer. A fetch therefore reads only cached pages (`page_cache`). A
-thread loads the missing pages, and then the fetch is retried.
+thread loads the missing pages, and then the fetch is retried. The same threads verify checksums (`storage.log.verified_offsets`).
 
 At most `WARMING_MAX` fetches load pages concurrently, so that flushes find a free thread; the others are queued. Read errors are ignored
 here, because sending fails in the same way and closes the connection.
@@ -75,6 +75,9 @@ class ColdReads:
         if finished.cancelled():
             return
         self._begin()
+        for pages in warming.missing:
+            if pages.check is not None:
+                pages.check.finish()
         if not warming.is_over:
             warming.is_over = True
             warming.done()

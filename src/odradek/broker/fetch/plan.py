@@ -341,7 +341,12 @@ def read_one(
         found = log.read(offset, bytes_max, upper_bound=upper_bound, at_least_one=at_least_one, never_waits=never_waits)
         # Records past the recovery point are nearly always cached. For older ones, the search touched only some of the pages.
         if never_waits and found.size > 0 and offset < log.recovery_point and found.is_cold():
-            raise NotInMemory(ColdPages(found.file, found.position, found.size))
+            log.distrust(offset)
+            if parameters.replica_id >= 0:
+                raise NotInMemory(ColdPages(found.file, found.position, found.size))
+        # A follower verifies the checksums itself.
+        if offset < log.trusted_offset and found.size > 0 and parameters.replica_id < 0:
+            found = log.verified(found, offset, never_waits)
         if found.size > 0 and result.aborted is not None:
             aborted = log.aborted_transactions(offset, found.next_offset, never_waits=never_waits)
     except NotInMemory as missing:

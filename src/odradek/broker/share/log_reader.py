@@ -171,6 +171,11 @@ class LogReader:
             # Records past the recovery point are nearly always cached.
             if never_waits and offset < log.recovery_point and LogSlice(source.file, position, size, 0).is_cold():
                 raise NotInMemory(ColdPages(source.file, position, size))
+            # The remote reader has verified its data.
+            if offset < log.trusted_offset and source.aborted is None:
+                intact = log.verified(LogSlice(source.file, position, size, scan.batches.last_offsets[-1] + 1), offset, never_waits)
+                if intact.size < size:
+                    scan = _scan(Source(source.file, position, intact.size, True), offset, last_wanted, bytes_max, at_least_one, False)
             if is_committed:
                 aborted = source.aborted
                 if aborted is None:
@@ -180,6 +185,10 @@ class LogReader:
                     scan.batches.aborted = _aborted_ranges(source, scan.positions[-1], aborted)
         except NotInMemory as missing:
             pages = missing.pages
+            if pages.check is not None:
+                self._warm(pages)
+                return None
+            log.distrust(offset)
             ahead = min(LOAD_BYTES, source.position + source.size - pages.position) if pages.file is source.file else 0
             self._warm(ColdPages(pages.file, pages.position, max(pages.size, ahead)))
             return None

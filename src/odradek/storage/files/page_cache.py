@@ -27,13 +27,26 @@ class GuardsReads(Protocol):
     def guard_read(self, read: Callable[[], int]) -> int: ...
 
 
+class PageCheck(Protocol):
+    """A verification of pages, which also loads them."""
+
+    def run(self, file: File, position: int, size: int) -> None:
+        """Read the range in a thread. Raises OSError if the disk fails."""
+        ...
+
+    def finish(self) -> None:
+        """Record the result on the event loop."""
+        ...
+
+
 @final
 class ColdPages:
-    """A byte range of `file` that is not entirely in the page cache."""
+    """A byte range of `file` that is not entirely in the page cache, or that needs `check` before it is served."""
 
-    __slots__ = ("file", "position", "size")
+    __slots__ = ("check", "file", "position", "size")
 
-    def __init__(self, file: File, position: int, size: int) -> None:
+    def __init__(self, file: File, position: int, size: int, check: PageCheck | None = None) -> None:
+        self.check = check
         self.file = file
         self.position = position
         self.size = size
@@ -47,6 +60,9 @@ class ColdPages:
         Raises:
             OSError: the disk failed.
         """
+        if self.check is not None:
+            self.check.run(self.file, self.position, self.size)
+            return
         position, end = self.position, self.position + self.size
         descriptor = self.file.fileno()
         if descriptor is not None and HAS_SENDFILE:

@@ -8,12 +8,16 @@ mypyc compiles this module together with `log`, which subclasses it.
 
 from __future__ import annotations
 
+from typing import Final
+
 from odradek.base.errors import CorruptRecords
 from odradek.base.identifiers import NO_LEADER_EPOCH, NO_OFFSET, NO_TIMESTAMP, TopicPartition
 from odradek.config.topic.log_configuration import LogConfiguration
-from odradek.storage.errors import KnownCorruption, OffsetOutOfRange
+from odradek.storage.errors import KnownCorruption, NotInMemory, OffsetOutOfRange
+from odradek.storage.files.page_cache import ColdPages
 from odradek.storage.log import lookup as log_lookup
 from odradek.storage.log.location import LogLocation
+from odradek.storage.log.verified_offsets import Verification, VerifiedOffsets, verify_range
 from odradek.storage.log.writer import LogWriter
 from odradek.storage.recovery.loader import LoadedLog
 from odradek.storage.segment.damage import Damage
@@ -21,11 +25,15 @@ from odradek.storage.segment.log_slice import LogSlice
 from odradek.storage.segment.segment import TimestampAt
 from odradek.storage.segment.transaction_index import AbortedTransaction
 
+# The event loop verifies a read of at most this size, which takes less time than handing it to a thread.
+INLINE_VERIFIED_BYTES_MAX: Final = 32 << 10
+
 
 class ReadableLog:
     """The state of one log and the queries on it. The log owns `location` and the contents of `loaded` from now on."""
 
     __slots__ = (
+        "_verified",
         "_writer",
         "damage",
         "highest_remote_offset",
@@ -36,6 +44,7 @@ class ReadableLog:
         "producers",
         "segments",
         "tail",
+        "trusted_offset",
     )
 
     def __init__(self, location: LogLocation, configuration: LogConfiguration, loaded: LoadedLog) -> None:
@@ -55,6 +64,9 @@ class ReadableLog:
         # The compiled produce path stages and writes through the tail directly.
         self.tail = self._writer.tail
         self.tail.recovery_point = loaded.recovery_point
+        # This process has written the batches from this offset on, and they have stayed in memory. The others need `verified`.
+        self.trusted_offset = self.log_end_offset
+        self._verified: VerifiedOffsets | None = None
 
     @property
     def topic_partition(self) -> TopicPartition:
@@ -158,6 +170,46 @@ class ReadableLog:
         except CorruptRecords:
             self.suspect(offset)
             raise
+        except NotInMemory:
+            self.distrust(offset)
+            raise
+
+    def distrust(self, offset: int) -> None:
+        """Note that the batches from `offset` to the end of their segment may now be loaded from the disk."""
+        segment = self.segments.floor(offset) or self.segments.first
+        end_offset = self.segments.end_offset_of(segment, self.log_end_offset)
+        self.trusted_offset = max(self.trusted_offset, end_offset)
+        if self._verified is not None:
+            self._verified.forget(offset, end_offset)
+
+    def verified(self, found: LogSlice, offset: int, never_waits: bool) -> LogSlice:
+        """Return the part of a read from `offset` that precedes its first corrupt batch. Call this below `trusted_offset`.
+
+        Raises:
+            NotInMemory: `never_waits` is set, and a thread must verify the batches first.
+            CorruptRecords: the first batch is corrupt.
+            StorageFailure: the disk could not be read.
+        """
+        verified = self._verified = self._verified or VerifiedOffsets()
+        # A corrupt base offset can put the end of the read anywhere.
+        end_offset = min(found.next_offset, self.log_end_offset)
+        if offset < end_offset and verified.covers(offset, end_offset):
+            return found
+        has_failed = offset <= verified.failed_offset < end_offset
+        if never_waits and (found.is_cold() or (found.size > INLINE_VERIFIED_BYTES_MAX and not has_failed)):
+            raise NotInMemory(ColdPages(found.file, found.position, found.size, Verification(verified, offset, end_offset)))
+        try:
+            intact = verify_range(found.file, found.position, found.size, offset, end_offset)
+        except OSError as error:
+            raise self._writer.side_file_failed(error) from error
+        verified.add(offset, intact.next_offset)
+        if intact.size == found.size:
+            verified.failed_offset = -1
+            return found
+        self.suspect(intact.next_offset)
+        if intact.size == 0:
+            raise CorruptRecords(f"the batch at offset {offset} of {self.topic_partition} is corrupt")
+        return LogSlice(found.file, found.position, intact.size, intact.next_offset)
 
     def _intact_end(self, offset: int, upper_bound: int) -> int:
         """Limit a read from `offset` to the batches before the next corrupt range."""

@@ -128,3 +128,31 @@ def size_announced(rest: bytes) -> i64:
     if len(rest) < LENGTH_END:
         return 0
     return i64(read_i32_be(rest, 8)) + LENGTH_END
+
+
+def intact_prefix(block: bytes, first_offset: i64, end_offset: i64, is_first: bool) -> tuple[i64, i64]:
+    """The size of the valid batches at the start of `block`, and the offset after them.
+
+    Their offsets must ascend from `first_offset` to before `end_offset`. With `is_first`, the first batch may start earlier.
+    """
+    index: i64 = 0
+    limit: i64 = len(block)
+    next_offset = first_offset
+    # The start of the previous batch and the offset before it, if that batch follows an offset gap.
+    gap_index: i64 = -1
+    gap_offset: i64 = 0
+    while True:
+        size = batch_size_at(block, index, limit)
+        if size < HEADER_SIZE or i64(block[index + MAGIC_POSITION]) != CURRENT_MAGIC or not is_crc_right(block, index, size):
+            return index, next_offset
+        base_offset = read_i64_be(block, index)
+        last_offset_delta = i64(read_i32_be(block, index + LAST_OFFSET_DELTA_POSITION))
+        if base_offset >= end_offset - last_offset_delta:
+            return index, next_offset
+        if base_offset < next_offset and not (is_first and index == 0):
+            # The checksum does not cover the base offset, so the gap before the previous batch may be the corruption.
+            return (index, next_offset) if gap_index < 0 else (gap_index, gap_offset)
+        gap_index = index if base_offset > next_offset else -1
+        gap_offset = next_offset
+        next_offset = base_offset + last_offset_delta + 1
+        index += size

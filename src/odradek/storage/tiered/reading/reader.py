@@ -9,22 +9,27 @@ A single owner can keep an opened segment, and read its cached parts without blo
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import NamedTuple, final
+from typing import Final, NamedTuple, final
 
+from odradek.base.errors import CorruptRecords
 from odradek.config.bounds import RECORD_SIZE_MAX
 from odradek.storage.errors import NotInMemory
 from odradek.storage.files.filesystem import FileSystem
 from odradek.storage.files.open_files import OpenFiles
 from odradek.storage.files.page_cache import ColdPages
+from odradek.storage.log.verified_offsets import verify_range
 from odradek.storage.segment.log_slice import EMPTY_FILE, LogSlice
 from odradek.storage.segment.segment import Segment, TimestampAt
 from odradek.storage.segment.transaction_index import AbortedTransaction
 from odradek.storage.tiered.reading.index_cache import RemoteIndexCache
 from odradek.storage.tiered.reading.log_parts import RemotePart
 from odradek.storage.tiered.reading.pieces import READ_AHEAD_BYTES, SegmentPieces
-from odradek.storage.tiered.reading.read_only_file import ReadOnlyFile
+from odradek.storage.tiered.reading.read_only_file import HeldRange, ReadOnlyFile
 from odradek.storage.tiered.remote_segment import RemoteSegment
 from odradek.storage.tiered.store import IndexType
+
+# The event loop verifies a read of at most this size, in about a millisecond.
+INLINE_BYTES_MAX: Final = 2 << 20
 
 
 class FoundTransactions(NamedTuple):
@@ -114,11 +119,11 @@ class RemoteReader:
         if not found.size:
             return found
         if not never_waits:
-            return LogSlice(self._pieces.hold(part.segment, found.position, end), 0, found.size, found.next_offset)
-        held = self._pieces.hold_cached(part.segment, found.position, end)
+            return _intact_part(self._pieces.hold(part.segment, found.position, end), found, offset, part)
+        held = self._pieces.hold_cached(part.segment, found.position, end) if found.size <= INLINE_BYTES_MAX else None
         if held is None:
             raise NotInMemory(ColdPages(found.file, found.position, found.size))
-        return LogSlice(held, 0, found.size, found.next_offset)
+        return _intact_part(held, found, offset, part)
 
     def first_at_or_after(
         self, parts: Iterable[RemotePart], timestamp: int, log_start_offset: int, record_bytes_max: int = RECORD_SIZE_MAX
@@ -159,3 +164,11 @@ class RemoteReader:
 
     def _segment(self, remote: RemoteSegment) -> Segment:
         return Segment(self._open_files, "remote", remote.start_offset, remote.size, created_ms=0, jitter_ms=0, is_new=False)
+
+
+def _intact_part(held: HeldRange, found: LogSlice, offset: int, part: RemotePart) -> LogSlice:
+    """The batches before the first corrupt one. Raises CorruptRecords if there are none."""
+    intact = verify_range(held, 0, found.size, offset, part.segment.end_offset + 1)
+    if intact.size == 0:
+        raise CorruptRecords(f"the batch at offset {offset} of the remote segment {part.segment} is corrupt")
+    return LogSlice(held, 0, intact.size, found.next_offset if intact.size == found.size else intact.next_offset)
