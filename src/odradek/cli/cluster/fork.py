@@ -26,6 +26,7 @@ from odradek.cli.node.cluster_folder import CLUSTER_PROPERTIES, allow_lost_major
 from odradek.cli.node.location import LOCATION_FILE, has_last_run_here
 from odradek.cli.node.member_file import member_file_of
 from odradek.cli.node.membership import JOINED_PROPERTIES, Membership
+from odradek.cli.node.outside_systems import CONNECTORS_TOPIC, TOPICS_SHOWN_MAX, topics_with_outside_stores
 from odradek.cli.node.security_folder import security_folder_of
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.quorum.voters import node_number
@@ -35,15 +36,12 @@ from odradek.config.broker.node_settings import NODE_ID
 from odradek.config.broker.precedence import log_directories, metadata_log_directory
 from odradek.config.settings import Settings
 from odradek.config.topic.remote_rules import has_remote_storage
-from odradek.config.topic.settings import ODRADEK_ICEBERG_ENABLE, REMOTE_STORAGE_ENABLE
 from odradek.controller.fork import forked_cluster_id, forked_image
 from odradek.metadata.image import MetadataImage
 from odradek.raft.voters import VoterSet
 from odradek.storage.directories.meta_properties import META_PROPERTIES, MetaProperties, read_meta_properties, write_meta_properties
 from odradek.storage.files.filesystem import RealFileSystem
 
-CONNECTORS_TOPIC: Final = "connect-configs"
-TOPICS_SHOWN_MAX: Final = 5
 # No connection to this address succeeds. The voter replaces it with its own when it starts.
 NO_HOST: Final = "127.0.0.1"
 NO_PORT: Final = 0
@@ -144,18 +142,13 @@ def _check_outside_systems(image: MetadataImage, *, has_own_stores: bool) -> Non
     """The copy has the original's settings, so it would act on the same systems."""
     if CONNECTORS_TOPIC in image.topics.by_name:
         print("note: Connect stops the copied connectors; change their databases and targets before you resume them")
-    topics = [name for name in sorted(image.topics.by_name) if _has_outside_store(image, name)]
+    topics = topics_with_outside_stores(image)
     if topics and not has_own_stores:
         raise CommandFailed(
             f"these topics use tiered storage or Iceberg tables: {abbreviated(topics, TOPICS_SHOWN_MAX)}",
             why="with the same stores, the original would delete remote segments that the copy needs, and keep the tables to itself",
             help_line="give the copy a copy of the remote store and an empty warehouse and catalog, and add --own-stores",
         )
-
-
-def _has_outside_store(image: MetadataImage, topic: str) -> bool:
-    configs = image.configs.of_topic(topic)
-    return any(setting.parse(configs.get(setting.name, "false")) for setting in (REMOTE_STORAGE_ENABLE, ODRADEK_ICEBERG_ENABLE))
 
 
 def _change_identity(root: Path, identities: dict[Path, MetaProperties], cluster_id: str) -> None:

@@ -5,8 +5,8 @@ original runs elsewhere. The check only reads, and needs no connection to that o
 
 A cluster without a leader cannot answer, and may have moved as a whole, so its nodes start. `raft.endpoint_check` then guards the voters.
 
-The check is skipped if the cluster has no other node, or if all its nodes are in this folder. A leader that runs Apache Kafka or a release
-before 0.6.0 does not check a voter's new address.
+There is no leader to query either if all the cluster's nodes are in this folder. In both cases `outside_systems` decides. A leader that
+runs Apache Kafka or a release before 0.6.0 does not check a voter's new address.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ from odradek.broker.quorum.stopped_node import StoredMetadata, read_stored_metad
 from odradek.broker.quorum.voters import bootstrap_controllers, controller_address, known_addresses, static_voters
 from odradek.cli.common.chosen_cluster import connector_with
 from odradek.cli.common.cluster_command import CLIENT_ID
+from odradek.cli.node.outside_systems import reject_shared_systems
 from odradek.cli.problems import CommandFailed
 from odradek.client.admin.core.cluster_calls import WHOLE_CLUSTER, DescribeQuorum, QuorumDescription
 from odradek.client.admin.registered_controllers import CONTROLLERS
@@ -62,8 +63,10 @@ class LeaderView:
     running_ids: Sequence[int]
 
 
-def reject_copy(nodes: Sequence[Settings], *, is_cluster_named: bool) -> None:
+def reject_copy(nodes: Sequence[Settings], *, is_cluster_named: bool, earlier_place: str | None) -> None:
     """Query the cluster of these nodes, which start at another location than last time.
+
+    `earlier_place` is set if their path or machine has changed, and the user has not confirmed a move.
 
     Raises:
         CommandFailed: a directory is a copy.
@@ -77,9 +80,14 @@ def reject_copy(nodes: Sequence[Settings], *, is_cluster_named: bool) -> None:
         # The start repairs or reports this.
         return
     local_ids = {node[NODE_ID] for node in nodes}
-    if identity is None or _node_ids(stored, settings) <= local_ids:
+    if identity is None:
         return
-    view = _leader_view(settings, stored, identity.cluster_id, local_ids)
+    is_whole_cluster = _node_ids(stored, settings) <= local_ids
+    view = None if is_whole_cluster else _leader_view(settings, stored, identity.cluster_id, local_ids)
+    if view is None and earlier_place is not None:
+        reject_shared_systems(stored.image, directory, earlier_place)
+    if is_whole_cluster:
+        return
     has_new_address = _has_new_address(settings, stored)
     if view is None:
         if has_new_address and not is_cluster_named:

@@ -6,9 +6,11 @@ directory of an earlier release or of Apache Kafka has no record, and is checked
 
 from __future__ import annotations
 
+import argparse
 import logging
 import os
 import socket
+import sys
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
@@ -27,12 +29,15 @@ from odradek.storage.files.filesystem import RealFileSystem
 log = logging.getLogger("odradek.cli")
 
 LOCATION_FILE: Final = "odradek-location"
+# Docker and Podman create these files. Kubernetes, ECS and systemd-nspawn set these variables.
+_CONTAINER_FILES: Final = ("/.dockerenv", "/run/.containerenv")
+_CONTAINER_VARIABLES: Final = ("KUBERNETES_SERVICE_HOST", "ECS_CONTAINER_METADATA_URI_V4", "container")
 
 
-def check_location(nodes: Sequence[Settings], *, is_cluster_named: bool = True) -> None:
+def check_location(nodes: Sequence[Settings], *, is_moved: bool, is_cluster_named: bool = True) -> None:
     """Check that the nodes which this command is about to start are not copies of running ones.
 
-    `is_cluster_named` is false if only the directory, and not the user, leads to a cluster.
+    `is_cluster_named` is false if only the directory, and not the user, leads to a cluster. `is_moved` is the flag `--moved`.
 
     Raises:
         CommandFailed: a directory is a copy.
@@ -41,7 +46,30 @@ def check_location(nodes: Sequence[Settings], *, is_cluster_named: bool = True) 
         # Loads a client and the metadata, which other starts do not need.
         from odradek.cli.node.copy_check import reject_copy
 
-        reject_copy(nodes, is_cluster_named=is_cluster_named)
+        earlier_place = None if is_moved else _earlier_place(Path(metadata_log_directory(nodes[0])))
+        reject_copy(nodes, is_cluster_named=is_cluster_named, earlier_place=earlier_place)
+
+
+def add_moved_argument(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--moved", action="store_true", help="the data was moved here, and its original will not run again")
+
+
+def _earlier_place(directory: Path) -> str | None:
+    """Where the directory last ran, if that was another path or machine. New addresses alone do not count, because DHCP changes them."""
+    _, has_machine, place = _recorded(directory).partition("\nmachine=")
+    machine, has_path, path = place.removesuffix("\n").partition("\ndirectory=")
+    if not has_machine or not has_path:
+        return None
+    host_name = machine.partition(",")[0]
+    is_other_machine = host_name != socket.gethostname() and _has_stable_host_name()
+    return f"{path} on {host_name}" if is_other_machine or path != os.path.realpath(directory) else None
+
+
+def _has_stable_host_name() -> bool:
+    """Each new container gets another host name, and a Mac takes its name from the network."""
+    has_container_file = any(map(os.path.exists, _CONTAINER_FILES))
+    has_container_variable = any(name in os.environ for name in _CONTAINER_VARIABLES)
+    return not (has_container_file or has_container_variable or sys.platform == "darwin")
 
 
 def recording_location(settings: Settings, on_ready: Callable[[ReadyReport], None]) -> Callable[[ReadyReport], None]:

@@ -12,7 +12,7 @@ from pathlib import Path
 from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.node.example_properties import PrintExample
 from odradek.cli.node.exposure import make_new_files_private
-from odradek.cli.node.location import check_location
+from odradek.cli.node.location import add_moved_argument, check_location
 from odradek.cli.node.properties import read_properties_file
 from odradek.cli.node.run import (
     METRICS_HOST_DEFAULT,
@@ -46,6 +46,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--check-all-batches", action="store_true", help="like --check, and check the format of every batch (slow)")
     parser.add_argument("-o", "--output", choices=("table", "json"), default="table", help="output of --check")
+    add_moved_argument(parser)
     add_metrics_argument(parser)
     parser.add_argument(
         "--health-port",
@@ -77,5 +78,5 @@ def run(options: argparse.Namespace) -> int:
     settings = load_broker_settings(properties, file)
     check_start(settings)
     make_new_files_private(settings)
-    check_location([settings])
+    check_location([settings], is_moved=options.moved)
     return run_node(settings, options.metrics_port or metrics, health=options.health_port)

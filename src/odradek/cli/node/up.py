@@ -30,7 +30,7 @@ from odradek.cli.node.cluster_folder import refuse_cluster
 from odradek.cli.node.companion_choice import add_companion_arguments, check_companions, chosen_ports
 from odradek.cli.node.exposure import exposure_notice, loopback_name_notice, make_new_files_private, new_cluster_notice
 from odradek.cli.node.local_cluster import NODES_MAX, automatic_replication
-from odradek.cli.node.location import check_location
+from odradek.cli.node.location import add_moved_argument, check_location
 from odradek.cli.node.member_file import read_member_file
 from odradek.cli.node.membership import choose_host, cluster_addresses, directory_of, membership_of, start_member_tasks
 from odradek.cli.node.properties import port_number, read_properties_file, up_properties
@@ -64,6 +64,7 @@ _CONTROLLER_SETTINGS: Final = frozenset({CONTROLLER_QUORUM_VOTERS.name, CONTROLL
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--nodes", type=node_count, default=1, metavar="N", help="start N nodes on consecutive ports; default: 1")
     parser.add_argument("--join", type=cluster_addresses, metavar="HOST:PORT,...", help="join the cluster of these machines")
+    add_moved_argument(parser)
     parser.add_argument("--standby-of", metavar="CONTEXT", help="run as a read-only standby of this cluster")
     parser.add_argument("--accept-data-loss", action="store_true", help="rejoin although unreplicated partitions are lost")
     parser.add_argument("--backup-to", metavar="URL", help="back up continuously to this folder or bucket")
@@ -157,7 +158,7 @@ def run(options: argparse.Namespace) -> int:
             refuse_cluster(Path(path))
         formatted_id = format_if_empty(settings, joined=membership.cluster_id)
     has_own_controllers = bool(_CONTROLLER_SETTINGS & {*file.properties, *assignments})
-    check_location([settings], is_cluster_named=options.join is not None or has_own_controllers)
+    check_location([settings], is_moved=options.moved, is_cluster_named=options.join is not None or has_own_controllers)
     if formatted_id is not None and membership.cluster_id is None and options.join is None:
         _warn(new_cluster_notice(options.host))
     if membership.cluster_id is not None:

@@ -77,7 +77,7 @@ def run_cluster(options: argparse.Namespace, file: PropertiesFile, assignments: 
     nodes = (_member_nodes if is_member else _local_nodes)(options, file, given, folder)
     settings_by_node = nodes.settings_by_node
     # The settings of a local cluster have the addresses of all its nodes.
-    check_location(list(settings_by_node.values()), is_cluster_named=options.join is not None or not is_member)
+    check_location(list(settings_by_node.values()), is_moved=options.moved, is_cluster_named=options.join is not None or not is_member)
     if known is not None:
         from odradek.cli.node.peer_history import check_peer_history
 

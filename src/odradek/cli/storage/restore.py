@@ -18,6 +18,7 @@ from odradek.base.restored_history import EPOCH_JUMP_MIN, GENERATION_MAX, genera
 from odradek.base.units import bytes_text, duration_text
 from odradek.cli.common.cluster_command import add_change_arguments
 from odradek.cli.common.confirmation import confirm
+from odradek.cli.node.location import LOCATION_FILE
 from odradek.cli.node.properties import read_properties_file
 from odradek.cli.output.status_line import status_line
 from odradek.cli.problems import CommandFailed, ExitCode
@@ -70,6 +71,8 @@ def run(options: argparse.Namespace) -> int:
         for directory in directories:
             abandon_history(filesystem, str(directory))
             mark_restored(filesystem, str(directory), generation)
+            # A restore takes the original's place, wherever that has run.
+            (directory / LOCATION_FILE).unlink(missing_ok=True)
             for path in filter(Path.exists, (directory / RESTORE_MARKER, directory / ABANDONED_EPOCH_FILE)):
                 copy_owner(directory, path)
     print(f"restored {', '.join(str(one.target) for one in plan)}; leader epochs and schema ids continue at {generation}")

@@ -62,7 +62,7 @@ def start_from_environment(options: argparse.Namespace) -> int:
                 "creating a new, empty cluster; if this node has run before, stop it and restore its volume",
                 extra={"cluster_id": request.cluster_id},
             )
-    check_location([settings])
+    check_location([settings], is_moved=options.moved)
     if (notice := exposure_notice(settings)) is not None:
         log.warning(notice)
     return run_node(settings, options.metrics_port or metrics, health=options.health_port)
