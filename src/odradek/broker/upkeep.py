@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final, final
 from odradek.broker.background import Background
 from odradek.broker.configs.dynamic import SettingsChange
 from odradek.broker.foundation import Foundation
+from odradek.broker.groups.positions import GroupPositions, PositionParts
 from odradek.broker.logs.cleaner import LogCleaner
 from odradek.broker.logs.cleaner_peers import CleanerPeers
 from odradek.broker.logs.disk_watch import DiskWatch
@@ -76,6 +77,7 @@ class Upkeep:
         """Without `cleaner_pool`, the log cleaner uses dedicated threads."""
         self._foundation = foundation
         self._tasks = tasks
+        self._is_registered = False
         self._running: list[asyncio.Task[None]] = []
         node, lifecycle, logs = foundation.node, foundation.lifecycle, foundation.logs
         throttle = ReplicationThrottle.as_follower(node.clock, node.node_id, node.settings)
@@ -98,7 +100,17 @@ class Upkeep:
         )
         self.fetchers = FollowerFetchers(fetcher_parts, tasks)
         self.proposals = InSyncProposals(node.partitions, foundation.link, node.node_id, lambda: lifecycle.epoch, node.clock)
-        cleaner_peers = CleanerPeers(node.node_id, node.partitions, node.metadata, brokers)
+        position_parts = PositionParts(
+            node_id=node.node_id,
+            groups=lambda: node.groups if self._is_registered else None,
+            partitions=node.partitions,
+            metadata=node.metadata,
+            configuration=node.configuration,
+            brokers=brokers,
+            clock=node.clock,
+            slices=node.slices,
+        )
+        cleaner_peers = CleanerPeers(node.node_id, node.partitions, node.metadata, brokers, GroupPositions(position_parts), node.clock)
         self.cleaner = node.cleaner = LogCleaner(logs, node.configuration, node.clock, node.rng, tasks, cleaner_pool, peers=cleaner_peers)
         self._write_times = WriteTimes(node.node_id, node.partitions, brokers)
         self.group_commit = GroupCommit(asyncio.get_running_loop(), node.pool)
@@ -184,6 +196,7 @@ class Upkeep:
 
     def begin_registered(self) -> None:
         """Start replication, heartbeats, and the reports of ISR and directory changes to the controller."""
+        self._is_registered = True
         foundation, node = self._foundation, self._foundation.node
         self._running += [
             self._tasks.keep(foundation.lifecycle.run, name="heartbeats"),

@@ -19,6 +19,7 @@ from odradek.base.errors import RequestRefused
 from odradek.base.steps import Steps, map_in_steps
 from odradek.broker.configs import description
 from odradek.broker.configs.log_levels import levels
+from odradek.broker.groups import positions
 from odradek.broker.handlers.broker_probes import brokers_to_probe, probe_brokers
 from odradek.broker.handlers.controller_probes import probe_voters, voters_to_probe
 from odradek.broker.logs import cleaner_progress, write_times
@@ -65,7 +66,16 @@ def handle(
     voters = voters_to_probe(node, request)
     if voters:
         return probe_voters(node, voters)
+    # A node that is only a controller has no cleaner and no coordinator.
+    if node.cleaner is not None and len(request.resources) == 1 and _is_peer_query(node, request.resources[0], positions.KEY_PREFIX):
+        return node.slices.run(_group_positions(node, request.resources[0]))
     return node.slices.run(_describe(node, request, context))
+
+
+def _group_positions(node: Node, resource: DescribeConfigsResource) -> Steps[DescribeConfigsResponse]:
+    values = yield from positions.position_values(node.groups, node.image, resource.configuration_keys or ())
+    result = DescribeConfigsResult(resource_type=resource.resource_type, resource_name=resource.resource_name, configs=entries_of(values))
+    return DescribeConfigsResponse(results=[result])
 
 
 def _describe(node: Node, request: DescribeConfigsRequest, context: RequestContext) -> Steps[DescribeConfigsResponse]:

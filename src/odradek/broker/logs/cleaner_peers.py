@@ -6,6 +6,8 @@ as clean as the leader's report.
 
 A standby cluster holds back what it has not copied, until its lease ends (`metadata.standby_offsets`).
 
+A consumer group holds back the tombstones that it has not read (`broker.groups.positions`).
+
 A replica that cannot report its progress, such as one on Apache Kafka, holds nothing back while it is in the ISR.
 """
 
@@ -14,9 +16,10 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import field
-from typing import Final, final
+from dataclasses import field, replace
+from typing import Final, Protocol, final
 
+from odradek.base.clock import Clock
 from odradek.base.quick_dataclass import dataclass
 from odradek.broker.logs.cleaner_progress import Progress, query_progress
 from odradek.broker.logs.peer_queries import KEYS_PER_REQUEST_MAX, NoReport
@@ -34,9 +37,21 @@ from odradek.storage.log.log import Log
 log = logging.getLogger(__name__)
 
 NAMED_TOPICS_MAX: Final = 5
+# How often the groups are queried for a log that keeps tombstones for them.
+GROUP_CHECK_MS: Final = 3_600_000
+# Such a log is compacted this often even if no group has moved, because its tombstones reach the limit of their wait.
+GROUP_COMPACTION_MS: Final = 86_400_000
 
 # By broker id.
 _Reports = dict[int, Progress | NoReport]
+
+
+class Readers(Protocol):
+    """The consumer groups of a broker's partitions."""
+
+    def waits_for_groups(self, partition: Partition) -> bool: ...
+
+    async def lowest_offset(self, partition: Partition) -> int: ...
 
 
 @dataclass(slots=True)
@@ -52,13 +67,21 @@ class _LogState:
     stalled_replicas: list[int] = field(default_factory=list)
     # The ISR when those were noted.
     isr: Sequence[int] = ()
+    # Whether the last compaction kept expired tombstones for a group, when it ended, and when the groups were last queried.
+    is_awaited: bool = False
+    cleaned_ms: int = 0
+    groups_checked_ms: int = 0
 
 
 @final
 class CleanerPeers:
     """What the cleaner of one broker knows about the other replicas of its logs."""
 
-    def __init__(self, node_id: int, partitions: PartitionRegistry, metadata: MetadataPublisher, brokers: BrokerPeers) -> None:
+    def __init__(
+        self, node_id: int, partitions: PartitionRegistry, metadata: MetadataPublisher, brokers: BrokerPeers, readers: Readers, clock: Clock
+    ) -> None:
+        self._readers = readers
+        self._clock = clock
         self._node_id = node_id
         self._partitions = partitions
         self._metadata = metadata
@@ -81,14 +104,17 @@ class CleanerPeers:
         if partition is None:
             state.bounds = KEEP_ALL
             return KEEP_ALL
+        groups_offset = await self._readers.lowest_offset(partition)
         reports = (await self._query([partition]))[partition]
-        state.bounds = self._assess(partition, state, reports)
+        state.bounds = replace(self._assess(partition, state, reports), groups_offset=groups_offset)
         state.superseding_offset = self._furthest_offset(partition, reports)
         state.read_offset = end_offset
         return state.bounds
 
-    def end_cleaning(self, held: Log, withheld_count: int) -> None:
+    def end_cleaning(self, held: Log, withheld_count: int, awaited_count: int) -> None:
         state = self._states.setdefault(held, _LogState())
+        state.is_awaited = awaited_count > 0
+        state.cleaned_ms = state.groups_checked_ms = self._clock.monotonic_ms()
         if withheld_count and state.stalled_replicas and not state.withheld_count:
             extra = {"partition": str(held.topic_partition), "replicas": ",".join(map(str, state.stalled_replicas))}
             log.warning("expired tombstones and transaction markers are kept for other replicas", extra=extra)
@@ -110,7 +136,23 @@ class CleanerPeers:
                 bounds = self._assess(partition, state, reports)
                 if state.withheld_count and bounds.exceeds(state.bounds):
                     released.append(partition.log)
+        for held, state in list(self._states.items()):
+            if state.is_awaited and await self._is_released_by_groups(held, state):
+                state.is_awaited = False
+                released.append(held)
         return released
+
+    async def _is_released_by_groups(self, held: Log, state: _LogState) -> bool:
+        partition = self._partition_of(held)
+        if partition is None:
+            return False
+        now_ms = self._clock.monotonic_ms()
+        if not self._readers.waits_for_groups(partition) or now_ms - state.cleaned_ms >= GROUP_COMPACTION_MS:
+            return True
+        if now_ms - state.groups_checked_ms < GROUP_CHECK_MS:
+            return False
+        state.groups_checked_ms = now_ms
+        return await self._readers.lowest_offset(partition) > state.bounds.groups_offset
 
     def withheld(self) -> dict[int, dict[str, int]]:
         """The number of expired tombstones and markers that are kept for each stalled replica, by broker id and topic."""

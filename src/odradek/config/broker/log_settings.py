@@ -327,7 +327,7 @@ LOG_CLEANER_MIN_CLEANABLE_RATIO = double(
 LOG_CLEANER_DELETE_RETENTION_MS = long(
     "log.cleaner.delete.retention.ms",
     86_400_000,
-    "How long a compacted log retains tombstones.",
+    "How long a compacted log retains tombstones. While it is not set, they also wait up to 30 days for groups that have not read them.",
     scope=CLUSTER_WIDE,
     minimum=0,
 )

@@ -3,7 +3,7 @@
 A record is retained if it is the latest for its key, or if it comes after the range that the first pass read. A tombstone is retained until
 the delete horizon in its batch header, which is set when the cleaner first sees it. Aborted records are discarded. A transaction marker is
 retained until its delete horizon, which is set once the records of its transaction are gone. Both also stay while another replica
-may need them (`removal_bounds`).
+may need them (`removal_bounds`), and a tombstone while a consumer group does.
 
 An empty batch is retained if it is a producer's last batch or the last batch of the cleaned range. Unchanged batches are written as slices
 of the input block.
@@ -64,6 +64,8 @@ class CleaningRules:
     __slots__ = (
         "delete_retention_ms",
         "end_offset",
+        "group_wait_ms",
+        "groups_offset",
         "last_batches",
         "latest",
         "markers_offset",
@@ -85,7 +87,10 @@ class CleaningRules:
         *,
         tombstones_offset: i64,
         markers_offset: i64,
+        groups_offset: i64,
+        group_wait_ms: i64,
     ) -> None:
+        """The tombstones from `groups_offset` on stay for `group_wait_ms` after their delete horizon."""
         self.latest = latest
         self.transactions = transactions
         self.last_batches = last_batches
@@ -95,6 +100,8 @@ class CleaningRules:
         self.record_bytes_max = record_bytes_max
         self.tombstones_offset = tombstones_offset
         self.markers_offset = markers_offset
+        self.groups_offset = groups_offset
+        self.group_wait_ms = group_wait_ms
 
 
 @final
@@ -117,6 +124,7 @@ class BatchFilter:
         "_run_begin",
         "_start",
         "_walk",
+        "awaited_records",
         "kept_records",
         "position",
         "read_records",
@@ -140,6 +148,7 @@ class BatchFilter:
         self.read_records: i64 = 0
         self.kept_records: i64 = 0
         self.withheld_records: i64 = 0
+        self.awaited_records: i64 = 0
 
     def begin_block(self, block: bytes) -> None:
         """Continue with `block`, which starts at a batch boundary and may end in a partial batch. Call `take_parts` first."""
@@ -255,6 +264,9 @@ class BatchFilter:
             elif walk.key_begin >= 0 and offset >= latest.get(body, walk.key_begin, walk.key_end):
                 if walk.has_value or keeps_tombstones:
                     kept.keep(walk)
+                elif offset >= self._rules.groups_offset and self._rules.now_ms - header.base_timestamp < self._rules.group_wait_ms:
+                    kept.keep(walk)
+                    self.awaited_records += 1
                 elif offset >= self._rules.tombstones_offset:
                     kept.keep(walk)
                     self.withheld_records += 1

@@ -19,6 +19,7 @@ from odradek.storage.cleaner.grouping import SegmentSize, grouped
 from odradek.storage.cleaner.key_scan import KeyScan
 from odradek.storage.cleaner.latest_offsets import LatestOffsets, slots_for
 from odradek.storage.cleaner.plan import CleaningPlan
+from odradek.storage.cleaner.removal_bounds import GROUP_WAIT_MS_MAX
 from odradek.storage.cleaner.statistics import CleaningStatistics
 from odradek.storage.cleaner.transactions import CleanedTransactions
 from odradek.storage.files.names import CLEANED_SUFFIX, LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, offset_name
@@ -67,6 +68,8 @@ class Cleaning:
             plan.configuration.max_decompressed_message_bytes,
             tombstones_offset=plan.bounds.tombstones_offset,
             markers_offset=plan.bounds.markers_offset,
+            groups_offset=plan.bounds.groups_offset,
+            group_wait_ms=GROUP_WAIT_MS_MAX - plan.configuration.delete_retention_ms,
         )
         self.end_offset = plan.first_dirty_offset
         self.statistics = CleaningStatistics()
@@ -155,6 +158,7 @@ class Cleaning:
         statistics.read_records += int(kept.read_records)
         statistics.kept_records += int(kept.kept_records)
         statistics.withheld_records += int(kept.withheld_records)
+        statistics.awaited_records += int(kept.awaited_records)
         made.end.mark_written()
         for aborted in self._rules.transactions.take_kept():
             made.transaction_index.append(aborted)

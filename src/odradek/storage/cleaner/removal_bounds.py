@@ -13,18 +13,26 @@ removed only when no replica has its records any more.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Final
 
 from odradek.base.quick_dataclass import dataclass
 from odradek.config.topic.log_configuration import LONG_MAX
 
+# Counted from a tombstone's first compaction. An abandoned group must not keep deleted keys forever.
+GROUP_WAIT_MS_MAX: Final = 30 * 86_400_000
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RemovalBounds:
-    """A compaction may remove the expired tombstones and markers below these offsets."""
+    """A compaction may remove the expired tombstones and markers below these offsets.
+
+    A consumer group still needs the tombstones from `groups_offset` on, which therefore stay for `GROUP_WAIT_MS_MAX`.
+    """
 
     tombstones_offset: int
     markers_offset: int
+    groups_offset: int = LONG_MAX
 
     def exceeds(self, other: RemovalBounds) -> bool:
         """Whether these bounds allow a removal that `other` does not."""
@@ -32,7 +40,7 @@ class RemovalBounds:
 
     def below(self, offset: int) -> RemovalBounds:
         """These bounds, but no removal from `offset` on."""
-        return RemovalBounds(tombstones_offset=min(self.tombstones_offset, offset), markers_offset=min(self.markers_offset, offset))
+        return replace(self, tombstones_offset=min(self.tombstones_offset, offset), markers_offset=min(self.markers_offset, offset))
 
 
 UNBOUNDED: Final = RemovalBounds(tombstones_offset=LONG_MAX, markers_offset=LONG_MAX)

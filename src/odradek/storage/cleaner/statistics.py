@@ -17,6 +17,8 @@ class CleaningStatistics:
     kept_records: int = 0
     # The expired tombstones and markers that were kept for other replicas.
     withheld_records: int = 0
+    # The expired tombstones that were kept for consumer groups.
+    awaited_records: int = 0
     # The size of the batches that got their delete horizon, so that a later compaction can remove their tombstones or markers.
     expiring_bytes: int = 0
     # The utilization of the offset map, from 0 to 1.
