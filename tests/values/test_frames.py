@@ -216,7 +216,7 @@ def test_console_import_infers_types_and_reports_skipped_lines(request, tmp_path
         run("topic create backdated")
         backdated = session.post("topic/backdated/import", {"format": "records", "file": '{"value": "a", "timestamp": 5}'})
         session.client.close()
-    assert "retention.ms=-1" in backdated.text
+    assert "Imported 1 record into backdated" in backdated.text
     assert consumed("uploaded") == [(None, {"zip": "01", "amount": 9.5})]
     assert "skipped the lines above the header" in response.text
 

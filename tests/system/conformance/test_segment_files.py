@@ -4,9 +4,11 @@ which of them retention and DeleteRecords have taken away.
 `segment_files.txt` holds the names, sizes and checksums that Apache Kafka left behind; `--record-reference` refreshes it.
 """
 
+import os
 import random
 import time
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
@@ -131,6 +133,13 @@ def await_beginnings(exchange: Exchange, wanted: Mapping[str, int]) -> None:
         assert deadline.is_ahead, {topic: (found[topic], wanted[topic]) for topic in wanted if found[topic] != wanted[topic]}
 
 
+def backdate(directory):
+    """Odradek also waits for a segment's last write to expire. Apache Kafka ignores that time, and may already have deleted the file."""
+    for path in directory.glob("*.log"):
+        with suppress(FileNotFoundError):
+            os.utime(path, (0, 0))
+
+
 def await_tidied(directories: Mapping[Path, int]) -> None:
     """Wait until no directory has a segment that ends before its log begins: they go a moment after the log start has moved."""
     deadline = Deadline()
@@ -159,6 +168,9 @@ def test_same_batches_leave_the_same_files(start_node: Callable[[str], Node], ta
     all_cases = cases()
     with Exchange(node.bootstrap, "files") as exchange:
         topics = {name: write(exchange, name, case) for name, case in all_cases.items()}
+        for name, case in all_cases.items():
+            if case.settings["retention.ms"] != "-1":
+                backdate(node.data_directory / f"{topics[name]}-0")
         await_beginnings(exchange, {topics[name]: case.begins_at for name, case in all_cases.items()})
     await_tidied({node.data_directory / f"{topics[name]}-0": case.begins_at for name, case in all_cases.items()})
     node.stop()
