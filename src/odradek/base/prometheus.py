@@ -7,9 +7,8 @@ tests parse the output with that library.
 from __future__ import annotations
 
 from asyncio import sleep
-from bisect import bisect_left
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
-from itertools import accumulate, islice
+from itertools import islice
 from typing import Final, final
 
 from odradek.base.quick_dataclass import dataclass
@@ -57,26 +56,6 @@ class Metric:
 # A sample: its `escaped` label values and its value.
 Value = tuple[Sequence[str], float]
 Family = tuple[Metric, Iterable[Value]]
-
-
-@final
-class Histogram:
-    """Counts observations by the lowest of the ascending `bounds` that they do not exceed."""
-
-    def __init__(self, bounds: Sequence[float]) -> None:
-        self._bounds = bounds
-        self._counts = [0] * (len(bounds) + 1)
-        self._sum = 0.0
-
-    def observe(self, value: float) -> None:
-        self._counts[bisect_left(self._bounds, value)] += 1
-        self._sum += value
-
-    def samples(self, label_values: Sequence[str]) -> list[Value]:
-        """The values for a metric of the kind HISTOGRAM. Each has one more label value: its bound, `sum` or `count`."""
-        names = [*map(str, self._bounds), "+Inf", "sum", "count"]
-        values = [*accumulate(self._counts), self._sum, sum(self._counts)]
-        return [([*label_values, name], value) for name, value in zip(names, values, strict=True)]
 
 
 def at_hand(families: Callable[[], Iterable[Family]]) -> Callable[[], AsyncIterator[Family]]:

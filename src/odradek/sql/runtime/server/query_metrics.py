@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, Literal, TypeAlias, final, get_args
 
-from odradek.base.prometheus import COUNTER, HISTOGRAM, Family, Histogram, Metric
+from odradek.base.histogram import Histogram
+from odradek.base.prometheus import COUNTER, HISTOGRAM, Family, Metric
 from odradek.sql.runtime.server.errors import Interrupted, TooManyPushQueries, TooManyQueries
 
 Outcome: TypeAlias = Literal["succeeded", "failed", "cancelled", "rejected"]
