@@ -215,7 +215,7 @@ class _Loading:
             self._epochs.truncate_from_end(max(recovery_point, scanned_to))
         for index, segment in enumerate(unflushed):
             if segment.base_offset > scanned_to:
-                self._pass_over(scanned_to, segment.base_offset)
+                self._pass_over(scanned_to, segment.base_offset, log_start_offset)
             truncated = 0 if segment.base_offset in self._empty else self._recover_from(segment)
             self._cut_at_following(segment)
             scanned_to = segment.last_boundary()[0]
@@ -377,13 +377,14 @@ class _Loading:
             now_ms=self._location.clock.now_ms(),
         )
 
-    def _pass_over(self, first_offset: int, end_offset: int) -> None:
+    def _pass_over(self, first_offset: int, end_offset: int, log_start_offset: int) -> None:
         """Continue after a gap with the producer state from before it.
 
         A power loss dropped the records in the gap, but the snapshot after it may have survived. That snapshot includes lost batches, whose
         retries would be acknowledged as duplicates.
         """
-        if self._hole_offset is None:
+        # A gap among deleted records must not make a follower truncate the records after it.
+        if self._hole_offset is None and end_offset > log_start_offset:
             self._hole_offset = first_offset
         if self._replayed_to != first_offset:
             self._bring_producers_to(first_offset)
