@@ -25,6 +25,8 @@ from benchmarks.rows.row import Row
 from tests.support import reference_kafka
 
 SETTINGS: Final = {
+    # Apache Kafka ignores it. Neither product then syncs; `durable` measures Odradek's default.
+    "write.caching": "true",
     # Topics are removed after each measurement; a minute of their files in the page cache would disturb the next ones.
     "log.segment.delete.delay.ms": "1000",
     # The default, which nodes for trying out set to none on both sides: then it is chance how often a group of many members rebalances.

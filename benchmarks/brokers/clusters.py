@@ -23,6 +23,8 @@ from tests.support.reference_kafka import java_command
 NODE_IDS: Final = (1, 2, 3)
 CLUSTER_ID: Final = "5L6g3nShT-eMCtK--X86sw"
 SETTINGS: Final = {
+    # Apache Kafka ignores it. Neither product then syncs; `durable` measures Odradek's default.
+    "write.caching": "true",
     # Topics are removed after each measurement; a minute of their files in the page cache would disturb the next ones.
     "log.segment.delete.delay.ms": "1000",
     "process.roles": "broker,controller",

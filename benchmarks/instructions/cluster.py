@@ -49,6 +49,8 @@ def node_settings(node_id: int, ports: Ports, directory: Path) -> dict[str, obje
         "metadata.max.idle.interval.ms": NO_OP_INTERVAL_MS,
         "default.replication.factor": 1,
         "min.insync.replicas": 2,
+        # A sync ends in real time, so it would make the counts vary.
+        "write.caching": "true",
         "group.initial.rebalance.delay.ms": 0,
         "offsets.topic.num.partitions": INTERNAL_PARTITIONS_COUNT,
         "transaction.state.log.num.partitions": INTERNAL_PARTITIONS_COUNT,

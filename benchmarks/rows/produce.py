@@ -1,4 +1,4 @@
-"""Produce: throughput of batches, single records, latency at a pace, group commit, and topics whose records are compressed anew.
+"""Produce: throughput of batches, single records, latency at a pace, and topics whose records are compressed anew.
 
 Every row counts afterwards: the ends of the partitions must have grown by exactly what was acknowledged. All requests ask for acks=all.
 """
@@ -46,15 +46,16 @@ def produced(
     connections: int,
     in_flight: int,
     configs: Mapping[str, str] | None = None,
+    partitions: int = PARTITIONS,
 ) -> LoadOutcome:
     """Produce one batch over and over, as fast as it goes, to a topic made for it.
 
     Raises:
         NotMeasurable: a request was refused, or the log does not hold what was acknowledged.
     """
-    with counted_topic(session, broker, record_count, configs) as (topic, run):
+    with counted_topic(session, broker, record_count, configs, partitions) as (topic, run):
         plan = LoadPlan(
-            frames=produce_frames(topic, PARTITIONS, batch),
+            frames=produce_frames(topic, partitions, batch),
             connections=connections,
             in_flight=in_flight,
             measured_s=session.effort.seconds(MEASURED_S),
@@ -68,7 +69,7 @@ def produced(
 
 @contextmanager
 def counted_topic(
-    session: Session, broker: Broker, record_count: int, configs: Mapping[str, str] | None = None
+    session: Session, broker: Broker, record_count: int, configs: Mapping[str, str] | None = None, partitions: int = PARTITIONS
 ) -> Iterator[tuple[str, Callable[[LoadPlan], LoadOutcome]]]:
     """Make a topic, give its name and what runs loads of `record_count` records a request on it, count what arrived, and remove it.
 
@@ -82,9 +83,9 @@ def counted_topic(
         return outcomes[-1]
 
     topic = session.fresh_name("produce")
-    with topics.temporary_topic(broker, topic, PARTITIONS, configs):
+    with topics.temporary_topic(broker, topic, partitions, configs):
         yield topic, run
-        topics.check_record_count(broker, topic, PARTITIONS, sum(outcome.responses_total for outcome in outcomes) * record_count)
+        topics.check_record_count(broker, topic, partitions, sum(outcome.responses_total for outcome in outcomes) * record_count)
 
 
 def paced_plan(topic: str, rate: float = PACED_RATE) -> LoadPlan:
@@ -147,12 +148,6 @@ def _single_interpreted(session: Session) -> Mapping[str, float]:
     return request_figures(produced(session, session.variant_broker("pure"), batch, 1, connections=10, in_flight=5))
 
 
-def _flushed(session: Session) -> Mapping[str, float]:
-    batch = single_record_batch(SMALL_VALUE_BYTES)
-    configs = {"flush.messages": "1"}
-    return request_figures(produced(session, session.broker(), batch, 1, connections=10, in_flight=5, configs=configs))
-
-
 def _recompressed(session: Session) -> Mapping[str, float]:
     batch = compressed_batch(COMPRESSED_RECORDS, SMALL_VALUE_BYTES, Codec.LZ4)
     configs = {"compression.type": "zstd"}
@@ -200,14 +195,6 @@ ROWS: Final = (
         load=f"{OWN_LOAD}: {PACED_CONNECTIONS} connections, 1,000 requests/s, the clock starts when a request is due",
         metrics=(less("p99", "ms"), less("p50", "ms"), less("p999", "ms"), less("CPU per request", "µs")),
         measure=latencies,
-        warms_up=True,
-    ),
-    Row(
-        name="produce-flush",
-        title="Produce to a topic with flush.messages=1 (group commit)",
-        load=f"{OWN_LOAD}: 10 connections × 5 in flight, 4 partitions, one 100 B record per request",
-        metrics=(more("requests", "k/s"), less("CPU per request", "µs"), less("p99", "ms")),
-        measure=_flushed,
         warms_up=True,
     ),
     Row(

@@ -131,7 +131,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has not flushed {{ $value }} logs for five minutes."
-          description: Their recovery points are not advancing, so a power loss can take more records. Check the disk, its free space and the limit of open files.
+          description: Their recovery points are not advancing, so a recovery takes longer. Check the disk, its free space and the limit of open files.
       - alert: OdradekLeaderUnreachable
         expr: odradek_unreachable_leaders > 0
         for: 1m

@@ -23,7 +23,7 @@ TABLES: Mapping[str, Mapping[str, Setting[object]]] = {
     "client-metrics": CLIENT_METRICS_SETTINGS,
 }
 # Features that Kafka lacks. They are internal, so that DescribeConfigs matches Kafka's.
-BEYOND_KAFKA = ("confluent.", "share.redelivery.backoff.")
+BEYOND_KAFKA = ("confluent.", "share.redelivery.backoff.", "write.caching")
 
 
 def facts() -> list[list[str]]:

@@ -5,14 +5,22 @@ from __future__ import annotations
 import pytest
 
 from odradek.base.errors import SettingError
+from odradek.config.broker.own_settings import OWN_SETTINGS
 from odradek.config.broker.table import BROKER_SETTINGS
 from odradek.config.settings import Settings
 from odradek.config.topic.log_configuration import LogConfiguration, TimestampType
-from odradek.config.topic.table import CLEANUP_POLICY, TOPIC_SETTINGS, topic_log_configuration, topic_values, validate_topic_overrides
+from odradek.config.topic.table import (
+    CLEANUP_POLICY,
+    FLUSH_MS,
+    TOPIC_SETTINGS,
+    topic_log_configuration,
+    topic_values,
+    validate_topic_overrides,
+)
 
 
 def broker(**given: str) -> Settings:
-    return Settings.of(BROKER_SETTINGS, {name.replace("_", "."): text for name, text in given.items()})
+    return Settings.of({**BROKER_SETTINGS, **OWN_SETTINGS}, {name.replace("_", "."): text for name, text in given.items()})
 
 
 def refusal(existing: dict[str, str] | None = None, **overrides: str | None) -> str:
@@ -40,9 +48,25 @@ def test_topic_takes_from_the_broker_what_it_does_not_set_itself() -> None:
 
     assert configuration.retention_ms == 7_200_000
     assert configuration.segment_bytes == 3_000_000
-    assert configuration.flush_ms == 9
+    assert topic_values({}, settings)[FLUSH_MS] == 9
     assert configuration.max_message_bytes == 77
     assert configuration.message_timestamp_type is TimestampType.LOG_APPEND_TIME
+
+
+@pytest.mark.parametrize(
+    ("of_broker", "of_topic", "is_cached"),
+    [
+        ({}, {}, False),
+        ({}, {"flush.messages": "1000", "flush.ms": "60000"}, False),
+        ({}, {"write.caching": "true"}, True),
+        ({"write_caching": "true"}, {}, True),
+        ({"write_caching": "true"}, {"write.caching": "false"}, False),
+        ({"write_caching": "true"}, {"flush.messages": "1000"}, False),
+        ({"log_flush_interval_ms": "9"}, {"write.caching": "true"}, False),
+    ],
+)
+def test_only_write_caching_without_a_flush_limit_turns_the_syncs_off(of_broker, of_topic, is_cached) -> None:
+    assert topic_log_configuration(of_topic, broker(**of_broker)).is_write_cached is is_cached
 
 
 @pytest.mark.parametrize("name", [name for name, row in TOPIC_SETTINGS.items() if row.synonyms])
@@ -54,7 +78,7 @@ def test_every_broker_setting_behind_a_topic_setting_reaches_the_topic(name: str
         other = {"False": "true", "True": "false"}.get(str(default)) or ("0.75" if isinstance(default, float) else "1234567")
     other = {"compression.gzip.level": "5", "compression.lz4.level": "5", "compression.zstd.level": "5"}.get(name, other)
 
-    values = topic_values({}, Settings.of(BROKER_SETTINGS, {synonym.setting.name: other}))
+    values = topic_values({}, broker(**{synonym.setting.name: other}))
 
     assert values[TOPIC_SETTINGS[name]] == TOPIC_SETTINGS[name].parse(other)
 

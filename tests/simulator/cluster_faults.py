@@ -1,9 +1,8 @@
 """What goes wrong in a simulated cluster, and when: as much at a time as the protocol claims to survive.
 
 Of three nodes one may be in trouble, of five two, of seven three, where somebody is to be served meanwhile; brokers and controllers on
-machines of their own are counted by themselves. A node that lost its power has also lost what it had not flushed, and its replicas are
-copies again only when every in-sync set is full: until then no other loses its power (`min.insync.replicas=2` promises two copies, not
-three). Processes may die meanwhile, as what they wrote stays in the page cache. What goes wrong on one machine is `fault_schedule`'s.
+machines of their own are counted by themselves. Where nobody is to be served, any number of nodes may lose power together, because that
+takes nothing that was acknowledged. What goes wrong on one machine is `fault_schedule`'s.
 """
 
 from __future__ import annotations
@@ -42,6 +41,8 @@ class ClusterFaultKind(Enum):
     # The wall clock of a node is set to another time.
     CLOCK_JUMP = "clock jump"
     ROLLING_RESTART = "rolling restart"
+    # All nodes that are not in other trouble lose power at one instant.
+    BLACKOUT = "blackout"
     # A process dies between two calls to the remote store.
     CRASH_AT_STORE = "crash at the store"
 
@@ -66,8 +67,6 @@ WEIGHTS: tuple[tuple[Kind, int], ...] = (
     (FaultKind.FULL_DISK, 2),
     (FaultKind.ROOM_HERE_AND_THERE, 1),
 )
-# These take what was not flushed; of the others a crash in passing must not.
-POWER_IS_LOST = frozenset({FaultKind.POWER_CUT, FaultKind.CRASH_IN_OPERATION, FaultKind.DISK_ERROR})
 PAUSE_MS_MAX = 1_000
 CUT_MS = (300, 3_000, 6_000, 10_000)
 SLOW_MS = (20, 200, 1_200)
@@ -92,11 +91,13 @@ class ClusterFaultBudget:
     # How long links are cut, and disks slow, at most.
     cut_ms: tuple[int, ...] = CUT_MS
     on_machines: Durations = DURATIONS_DEFAULT
+    # With `write.caching`, a node that has lost power is a copy again only when every ISR is full. The next fault then waits for that.
+    waits_for_copies: bool = False
 
 
-# Two of three in trouble at a time: nobody is served then, and nothing may be lost either, as long as nobody loses power.
+# Two of three in trouble at a time: nobody is served then, and nothing may be lost either.
 WITHOUT_A_MAJORITY = ClusterFaultBudget(
-    tuple((kind, weight) for kind, weight in WEIGHTS if kind not in POWER_IS_LOST and kind is not ClusterFaultKind.ROLLING_RESTART),
+    (*((kind, weight) for kind, weight in WEIGHTS if kind is not ClusterFaultKind.ROLLING_RESTART), (ClusterFaultKind.BLACKOUT, 8)),
     at_once_max=2,
 )
 # Leaders change and disks fill up while another node's disk is slow or stalled.
@@ -114,10 +115,7 @@ class ClusterFaults:
         self._end_ms = 0
         self._seconds = seconds
         self._in_trouble: set[str] = set()
-        # Whoever loses power has this until all copies are there again.
-        self._power = asyncio.Lock()
         self._on_machines = {node.name: _schedule(scene, node, tuple(CrashKind), budget.on_machines) for node in scene.nodes}
-        self._of_processes = {node.name: _schedule(scene, node, (CrashKind.PROCESS,), budget.on_machines) for node in scene.nodes}
 
     async def run(self) -> None:
         """Everything that goes wrong; at the end the nodes are up and reach each other.
@@ -141,21 +139,30 @@ class ClusterFaults:
             await asyncio.sleep(rng.randint(0, self._budget.pause_ms_max) / 1000)
             if self._scene.around.clock.monotonic_ms() >= self._end_ms:
                 return
+            if self._budget.waits_for_copies:
+                await self._scene.until_whole(faults_end_ms=self._end_ms)
             (kind,) = rng.choices(kinds, weights)
-            victim = rng.choice([node for node in group if node.name not in self._in_trouble])
+            unharmed = [node for node in group if node.name not in self._in_trouble]
+            if not unharmed:
+                continue
+            victim = rng.choice(unharmed)
             self._in_trouble.add(victim.name)
-            if kind in POWER_IS_LOST:
-                async with self._power:
-                    await self._scene.until_whole(faults_end_ms=self._end_ms)
-                    await self._strike(kind, victim, rng)
-                    self._in_trouble.discard(victim.name)
-                    await self._scene.until_whole(faults_end_ms=self._end_ms)
+            if kind is ClusterFaultKind.BLACKOUT:
+                await self._black_out(victim)
             elif kind is ClusterFaultKind.ROLLING_RESTART:
                 await self._restart_one_by_one(group, victim)
                 self._in_trouble.discard(victim.name)
             else:
                 await self._strike(kind, victim, rng)
                 self._in_trouble.discard(victim.name)
+
+    async def _black_out(self, victim: SimulatedNode) -> None:
+        names = [node.name for node in self._scene.nodes if node is victim or node.name not in self._in_trouble]
+        self._scene.note("fate", ClusterFaultKind.BLACKOUT.value, {"nodes": " ".join(names)})
+        self._scene.count(ClusterFaultKind.BLACKOUT.value)
+        self._in_trouble.update(names)
+        await asyncio.gather(*(self._on_machines[name].strike(FaultKind.POWER_CUT) for name in names))
+        self._in_trouble.difference_update(names)
 
     async def _restart_one_by_one(self, group: Sequence[SimulatedNode], victim: SimulatedNode) -> None:
         """Stop and start every node of the group in good order, but those that are in trouble already."""
@@ -164,7 +171,7 @@ class ClusterFaults:
         for node in group:
             if node is victim or node.name not in self._in_trouble:
                 self._in_trouble.add(node.name)
-                await self._of_processes[node.name].strike(FaultKind.CLEAN_RESTART)
+                await self._on_machines[node.name].strike(FaultKind.CLEAN_RESTART)
                 if node is not victim:
                     self._in_trouble.discard(node.name)
         self._scene.note("fate", f"{ClusterFaultKind.ROLLING_RESTART.value} is over")
@@ -174,7 +181,7 @@ class ClusterFaults:
         self._scene.count(kind.value)
         match kind:
             case FaultKind():
-                await (self._on_machines if kind in POWER_IS_LOST else self._of_processes)[victim.name].strike(kind)
+                await self._on_machines[victim.name].strike(kind)
             case ClusterFaultKind.CLOCK_JUMP:
                 victim.clock.ahead_ms = rng.choice(CLOCK_JUMPS_MS)
             case ClusterFaultKind.SLOW_DISK:
@@ -202,7 +209,7 @@ class ClusterFaults:
             async with asyncio.timeout(WAIT_FOR_CALL_S):
                 await victim.bucket.has_struck.wait()
         victim.bucket.spare()
-        await self._of_processes[victim.name].strike(FaultKind.PROCESS_CRASH)
+        await self._on_machines[victim.name].strike(FaultKind.PROCESS_CRASH)
 
     async def _disturb_links(self, kind: ClusterFaultKind, victim: SimulatedNode, rng: random.Random) -> None:
         links = self._scene.around.network.links

@@ -8,8 +8,7 @@ one topic to another, with their group's offsets in the same transaction; member
 topics whose partitions grow. Then everybody falls quiet, and in bounded time everything is copied, every partition has an owner, and no
 transaction is open any more; the history of all transactions is looked at, the node starts once more, and so it is again.
 
-Every log is on the disk before anybody hears of it (`log.flush.interval.messages=1`), so that a power cut may take nothing that was
-promised; with one seed in four it is not, and then only processes crash.
+A power cut may take nothing that was promised. One seed in four has `write.caching`, and then only processes crash.
 """
 
 from __future__ import annotations
@@ -98,8 +97,8 @@ class _Run:
         rng = world.rng_for("settings")
         self._is_durable = rng.random() < 0.75
         self._settings = settings = drawn_settings(rng) | coordinator_settings(rng) | dict(plan.settings)
-        if self._is_durable:
-            settings["log.flush.interval.messages"] = "1"
+        if not self._is_durable:
+            settings["write.caching"] = "true"
         self._scene = CoordinatedScene(world.around, world.node(NODE, settings), AllCheckers(()))
         self._work = CoordinatedWork(self._scene)
 

@@ -34,7 +34,6 @@ configurations = st.builds(
     segment_ms=st.sampled_from([1, 60, 10**9]),
     segment_jitter_ms=st.sampled_from([0, 10]),
     message_timestamp_type=st.sampled_from([TimestampType.CREATE_TIME] * 3 + [TimestampType.LOG_APPEND_TIME]),
-    flush_messages=st.sampled_from([1, 5, 1 << 62]),
     retention_ms=st.just(-1),
 )
 times = st.one_of(st.integers(-60, 60).map(lambda step: START_MS + step), st.just(-1))

@@ -41,7 +41,7 @@ SAME_BYTES = {
     "dense index": Setting(configuration=small_segments(1 << 20, 0)),
     "rolled by time": Setting(configuration=LogConfiguration(segment_ms=5, segment_jitter_ms=3)),
     "one open file": Setting(configuration=small_segments(400, 50), open_files_max=1),
-    "everything flushed": Setting(configuration=small_segments(400, 50, flush_messages=1), pause="flush"),
+    "everything flushed": Setting(configuration=small_segments(400, 50), pause="flush"),
     "clean stops": Setting(configuration=small_segments(600, 100), pause="stop"),
     "crashes": Setting(configuration=small_segments(600, 100), pause="crash"),
     "crashes of one segment": Setting(configuration=LogConfiguration(), pause="crash"),

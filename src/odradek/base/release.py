@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final
 
 # Raise this when a release stores something that the previous one cannot read, and add it to docs/upgrade.md.
-DATA_FORMAT: Final = 10
+DATA_FORMAT: Final = 11
 UNKNOWN_COMMIT: Final = "unknown"
 
 

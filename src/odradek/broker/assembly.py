@@ -32,6 +32,7 @@ from odradek.broker.groups.coordinator import GroupCoordinator
 from odradek.broker.handover import finish_deliveries, redirect_clients
 from odradek.broker.late_imports import load_late
 from odradek.broker.logs.disk_pool import METADATA_THREADS, disk_pool
+from odradek.broker.logs.group_commit import GroupCommit
 from odradek.broker.logs.opener import ProgressListener
 from odradek.broker.logs.replica_moves import ReplicaMoves
 from odradek.broker.logs.strays import RecordedDeletions, set_strays_aside
@@ -183,6 +184,7 @@ class NodeRun:
         self._brokers = BrokerPeers(PeerClient(to_brokers, name), self._publisher, inter_broker_listener_name(settings))
         self._dialler = Dialler(to_brokers, self._readiness, self._turn, self._pools.replication)
         self._channels: PeerChannels | None = None
+        self._group_commit = GroupCommit(self._turn, self._purgatory, self._workers)
         tls_of = None if entrance is None else entrance.tls_of
         self._server = Server(
             settings,
@@ -358,6 +360,7 @@ class NodeRun:
         logs.topic_id_of = lambda name: topic.id if (topic := image.topics.by_name.get(name)) is not None else None
         logs.is_wanted = lambda partition: image.topics.partition(partition.topic, partition.partition) is not None
         logs.was_topic_deleted = RecordedDeletions(foundation.controller.raft.log).__contains__
+        self._group_commit.drive(logs, foundation.node.partitions)
         if not await self._log_threads.open_all(logs, image, stop, on_recovery):
             return False
         set_strays_aside(logs, self._publisher.image)
@@ -386,12 +389,14 @@ class NodeRun:
         self._publisher.add(self._brokers, reads_delta=False)
         if self._store is not None:
             node.tiered = self._tiered_storage(self._store, foundation, tasks)
-        upkeep = Upkeep(foundation, self._brokers, self._dialler, tasks, self._large_writes, cleaner_pool=self._given_pool)
+        upkeep = Upkeep(
+            foundation, self._brokers, self._dialler, tasks, self._large_writes, self._group_commit, cleaner_pool=self._given_pool
+        )
         await upkeep.restore_findings()
         upkeep.begin()
         self._control.begin(foundation, tasks)
         # The port opens just before the broker is unfenced: other nodes and clients connect as soon as they see that in the metadata.
-        if not await self._until(stop, foundation.lifecycle.start(partial(self._server.listen, for_controllers=False))):
+        if not await self._until(stop, self._register(foundation)):
             await self._leave_quorum(foundation)
             await upkeep.close()
             return
@@ -428,6 +433,11 @@ class NodeRun:
             task.cancel()
         await upkeep.close()
 
+    async def _register(self, foundation: Foundation) -> None:
+        """Register the broker once the recovered records are durable, so that no client finds a high watermark that has moved back."""
+        await self._group_commit.start()
+        await foundation.lifecycle.start(partial(self._server.listen, for_controllers=False))
+
     def _watch_turns(self) -> None:
         """Report overruns from the next turn on. Those of the start delay no client."""
         self._loop.call_soon(setattr, self._turn.scheduler, "on_overrun", self._overruns.record)
@@ -436,6 +446,7 @@ class NodeRun:
         """Close all logs. The metadata log is closed first, because the clean shutdown marker, which is written last, covers it too."""
         # Clients are still connected if the node is stopping because of a failure.
         self._server.close()
+        self._group_commit.stop()
         logs = foundation.logs
         directory = metadata_log_directory(self._settings)
         try:
@@ -461,7 +472,7 @@ class NodeRun:
             stopping.cancel()
 
     def _serve(self, node: Node, tasks: Background, upkeep: Upkeep) -> None:
-        appends = AppendTurn(self._turn, self._purgatory, self._clock, upkeep.group_commit, self._large_writes)
+        appends = AppendTurn(self._turn, self._purgatory, self._clock, self._large_writes)
         node.logs.on_shortage = appends.refuse_until_end
         channels = self._channels = PeerChannels(self._brokers, self._dialler, self._turn, self._loop, tasks, f"node-{node.node_id}")
         self._publisher.add(channels, reads_delta=False)

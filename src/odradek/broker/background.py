@@ -74,7 +74,7 @@ TASKS: Final[Mapping[str, Failure]] = {
     "compaction of a log": Failure(GIVEN_UP, "one log is compacted later"),
     "log scrubber": Failure(AGAIN, "the check of the segments restarts after its initial delay"),
     "log repair": Failure(AGAIN, "a corrupt range is found or repaired later"),
-    "timed flush": Failure(AGAIN, "flush.ms is exceeded by a second"),
+    "journal retirement": Failure(AGAIN, "a journal's files are removed a second later"),
     "loading of a coordinator": Failure(GIVEN_UP, "one partition's groups or transactions, until this node is elected its leader again"),
     "move between log directories": Failure(GIVEN_UP, "one replica stays in its current log directory"),
     "tiered storage": Failure(AGAIN, "segments are copied to the remote store and deleted there a second later"),
@@ -138,7 +138,7 @@ CALLBACKS: Final[Mapping[str, Failure]] = {
     "broker.replicas.directory_watch.on_failure": Failure(
         GIVEN_UP, "clients of one directory find its partitions offline on their next request"
     ),
-    "broker.logs.group_commit._begin": Failure(GIVEN_UP, "requests that wait for one flush get REQUEST_TIMED_OUT"),
+    "broker.logs.group_commit._end": Failure(AGAIN, "nothing: the call sets an attribute, and requests the end of a turn"),
     "broker.logs.housekeeping._remove_leftovers": Failure(GIVEN_UP, "deleted files stay until the next start"),
     "broker.logs.opener._do_all": Failure(RAISED, "the node does not start"),
     "broker.logs.opener.open_all": Failure(RAISED, "the node does not start"),

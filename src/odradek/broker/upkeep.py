@@ -23,10 +23,10 @@ from odradek.broker.logs.healing.healer import Healer
 from odradek.broker.logs.healing.parts import HealingParts
 from odradek.broker.logs.healing.truncated_files import watch_truncated_files
 from odradek.broker.logs.housekeeping import LogHousekeeping
+from odradek.broker.logs.journal_retirement import JournalRetirement
 from odradek.broker.logs.problems import problems_of
 from odradek.broker.logs.scrub_state import ScrubState
 from odradek.broker.logs.scrubber import Scrubber
-from odradek.broker.logs.timed_flush import TimedFlush
 from odradek.broker.logs.write_times import WriteTimes
 from odradek.broker.node import Node
 from odradek.broker.quorum.broker_peers import BrokerPeers
@@ -71,6 +71,7 @@ class Upkeep:
         dialler: Dialler,
         tasks: Background,
         large_writes: LargeWrites,
+        group_commit: GroupCommit,
         *,
         cleaner_pool: Executor | None,
     ) -> None:
@@ -95,6 +96,7 @@ class Upkeep:
             throttle=throttle,
             large_writes=large_writes,
             sync_log_start=self._start_sync.request,
+            after_round=group_commit.after_round,
             tiered_start=_tiered_start(node, brokers),
             connect_timeout_ms=node.settings[setting.SOCKET_CONNECTION_SETUP_TIMEOUT_MS],
         )
@@ -113,7 +115,7 @@ class Upkeep:
         cleaner_peers = CleanerPeers(node.node_id, node.partitions, node.metadata, brokers, GroupPositions(position_parts), node.clock)
         self.cleaner = node.cleaner = LogCleaner(logs, node.configuration, node.clock, node.rng, tasks, cleaner_pool, peers=cleaner_peers)
         self._write_times = WriteTimes(node.node_id, node.partitions, brokers)
-        self.group_commit = GroupCommit(asyncio.get_running_loop(), node.pool)
+        self.group_commit = group_commit
         self._watch = DirectoryWatch(logs, node.partitions, lifecycle, metadata_directory=metadata_log_directory(node.settings))
         stall_timeout_s = node.settings[LOG_DIR_STALL_TIMEOUT_MS] / 1000
         self.disks = DiskWatch(logs, node.partitions, metadata_directory=metadata_log_directory(node.settings), timeout_s=stall_timeout_s)
@@ -188,9 +190,13 @@ class Upkeep:
             self._tasks.keep(self.disks.run, name="disk watch"),
             self._tasks.keep(housekeeping.run, name="log housekeeping"),
             self._tasks.keep(self.flush_watch.run, name="flush watch"),
-            self._tasks.keep(TimedFlush(node.partitions, self.group_commit, node.clock).run, name="timed flush"),
             self._tasks.keep(self.cleaner.run, name="log cleaner"),
         ]
+        for disk in self.group_commit.disks:
+            retirement = JournalRetirement(disk.journal, node.clock, node.pool)
+            disk.on_growth = retirement.check_size
+            housekeeping.removal_listeners.append(retirement.note_removal)
+            self._running.append(self._tasks.keep(retirement.run, name="journal retirement"))
         if self._checks_segments:
             self._running.append(self._tasks.keep(self._scrub, name="log scrubber"))
 

@@ -49,6 +49,7 @@ class Turn:
         "_hooks",
         "_is_scheduled",
         "_touched",
+        "after_hooks",
         "is_request_expected",
         "is_timing_reads",
         "scheduler",
@@ -60,6 +61,8 @@ class Turn:
         self._call_soon = call_soon
         self.scheduler = Scheduler(call_soon, now_s)
         self._hooks: list[Callable[[], None]] = []
+        # Runs after all hooks and before anything is sent. It starts the disks' work on what the hooks have written.
+        self.after_hooks: Callable[[], None] | None = None
         self._touched: dict[Flushable, None] = {}
         self._afterwards: list[Callable[[], None]] = []
         self._is_scheduled = False
@@ -131,6 +134,9 @@ class Turn:
             except Exception:
                 log.exception("an end-of-turn callback failed")
                 is_settled = False
+        after_hooks = self.after_hooks
+        if after_hooks is not None:
+            after_hooks()
         # Connections touched by a hook are flushed below. Only those touched while flushing need another turn.
         self._is_scheduled = False
         touched = self._touched

@@ -68,6 +68,8 @@ class WorkerPool:
 
     def __init__(self, workers: Workers, name: str, size: int) -> None:
         self._workers = workers
+        self.executor = workers.executor
+        self.thread_type: type[threading.Thread] = threading.Thread
         self.name = name
         self.size = size
         self.threads_count = 0
@@ -87,15 +89,15 @@ class WorkerPool:
         task = _Task(self, work, on_done)
         self.pending_count += 1
         self.tasks_count += 1
-        if workers.executor is not None:
-            workers.loop.run_in_executor(workers.executor, task.run).add_done_callback(task.finish)
+        if self.executor is not None:
+            workers.loop.run_in_executor(self.executor, task.run).add_done_callback(task.finish)
             return
         if workers.is_closed:
             # No thread would take the task, and the pipe's descriptor may belong to another file by now.
             task.run()
             workers.loop.call_soon(task.finish)
             return
-        if self.threads_count < min(self.size, self.pending_count) and workers.start_thread(self.name, self._serve):
+        if self.threads_count < min(self.size, self.pending_count) and workers.start_thread(self.name, self._serve, self.thread_type):
             self.threads_count += 1
         if self.threads_count:
             self._tasks.put(task)
@@ -159,9 +161,9 @@ class Workers:
         self.pools.append(pool)
         return pool
 
-    def start_thread(self, name: str, serve: Callable[[], None]) -> bool:
+    def start_thread(self, name: str, serve: Callable[[], None], thread_type: type[threading.Thread]) -> bool:
         """Returns False if the system denies another thread."""
-        thread = threading.Thread(target=serve, name=f"odradek-{name}", daemon=True)
+        thread = thread_type(target=serve, name=f"odradek-{name}", daemon=True)
         try:
             thread.start()
         except RuntimeError:

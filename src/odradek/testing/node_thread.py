@@ -15,7 +15,7 @@ from typing import Final, final
 
 from odradek.broker.assembly import NodeRun
 from odradek.broker.ready_report import ReadyReport
-from odradek.config.broker.own_settings import LOG_DIR_RESERVE_BYTES
+from odradek.config.broker.own_settings import LOG_DIR_RESERVE_BYTES, WRITE_CACHING
 from odradek.config.broker.settings_file import load_broker_settings
 from odradek.storage.files.descriptors import DESCRIPTORS_MAX_DEFAULT, raise_descriptor_limit
 from odradek.storage.files.filesystem import FileSystem
@@ -41,7 +41,7 @@ class NodeThread:
 
     def __init__(self, properties: Mapping[str, str], filesystem: FileSystem, shift: TimeShift, faults: Faults) -> None:
         # A test fills and empties the disk in an instant, and expects the next request to see that.
-        self._settings = load_broker_settings({LOG_DIR_RESERVE_BYTES.name: "0", **properties})
+        self._settings = load_broker_settings({LOG_DIR_RESERVE_BYTES.name: "0", WRITE_CACHING.name: "true", **properties})
         self._filesystem = filesystem
         self._shift = shift
         self._faults = faults

@@ -11,7 +11,6 @@ from odradek.broker.configs.dynamic import DynamicConfiguration
 from odradek.broker.coordinators.parts import CoordinatorParts
 from odradek.broker.coordinators.peer_channel import PeerChannels
 from odradek.broker.coordinators.shard_runner import RunnerParts, ShardRunner
-from odradek.broker.logs.group_commit import GroupCommit
 from odradek.broker.produce.append_turn import AppendTurn
 from odradek.broker.quorum.broker_peers import BrokerPeers
 from odradek.broker.quorum.producer_ids import ProducerIdSource
@@ -71,7 +70,7 @@ class Bench:
     def __init__(self) -> None:
         self.node = SmallNode()
         loop = asyncio.get_running_loop()
-        self.appends = AppendTurn(Turn(loop.call_soon), self.node.purgatory, self.node.clock, GroupCommit(loop, self.node.pool))
+        self.appends = AppendTurn(Turn(loop.call_soon), self.node.purgatory, self.node.clock)
         self.retries: list[Callable[[], None]] = []
         self.parts = coordinator_parts(self.node, self.appends)
         self.markers = TransactionMarkers(self.parts, lambda index: None, lambda delay_s, retry: self.retries.append(retry))
@@ -87,7 +86,7 @@ class Bench:
     def transactions(self, settings: TransactionSettings | None = None) -> ShardRunner[TransactionShard]:
         """The coordinator of `__transaction_state`, which has one partition and is not loaded yet."""
         chosen = settings or TransactionSettings()
-        effects = TransactionEffects(_no_producer_ids(), self.appends, self.markers, _never)
+        effects = TransactionEffects(_no_producer_ids(), self.appends, self.node.purgatory, self.markers, _never)
         parts = self._parts(transaction_records.RECORD_TYPES, skips_unreadable_records=True)
         runner = ShardRunner(
             self.node.partition(TRANSACTION_STATE_TOPIC),

@@ -14,7 +14,8 @@ VALUES = [b"%02d" % number * 100 for number in range(20)]
 
 
 async def fill(cluster, replicas=(1, 2, 3), configs=None):
-    await cluster.start([replicas], configs)
+    # The journal would restore such recent records.
+    await cluster.start([replicas], {"write.caching": "true", **(configs or {})})
     for value in VALUES:
         await write(cluster, value)
 

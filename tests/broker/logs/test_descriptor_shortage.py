@@ -26,10 +26,10 @@ def take_descriptors(node: SickNode, under: str = "/data", *, number: int = errn
 
 
 @pytest.mark.parametrize("number", [errno.EMFILE, errno.ENFILE])
-@pytest.mark.parametrize("flush_messages", ["1", "1000000"])
-def test_node_without_descriptors_for_a_while_goes_on_and_keeps_what_it_acknowledged(number: int, flush_messages: str) -> None:
+@pytest.mark.parametrize("write_caching", ["false", "true"])
+def test_node_without_descriptors_for_a_while_goes_on_and_keeps_what_it_acknowledged(number: int, write_caching: str) -> None:
     async def scenario(node: SickNode) -> None:
-        await node.create("orders", segment_bytes="1048576", flush_messages=flush_messages)
+        await node.create("orders", segment_bytes="1048576", write_caching=write_caching)
         acknowledged: list[bytes] = []
 
         async def produce(count: int) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import errno
 import logging
 import random
@@ -13,7 +12,6 @@ import pytest
 
 from odradek.broker.logs import housekeeping
 from odradek.broker.logs.flush_watch import STALLED_AFTER_MS, FlushWatch
-from odradek.broker.logs.group_commit import GroupCommit
 from odradek.broker.metrics.disks import flush_families
 from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.storage.directories.log_directories import LogDirectories
@@ -130,21 +128,22 @@ def test_housekeeping_flushes_more_logs_than_the_descriptor_limit_at_its_first_a
     assert {log.recovery_point for log in household.node.logs} == {1}
 
 
-def test_group_commit_flushes_more_logs_than_the_descriptor_limit(disk):
+def test_round_syncs_more_logs_than_the_descriptor_limit(disk):
     household = Household(TINY)
     household.node.create_topic("orders", 120)
     for index in range(120):
         household.fill("orders", 1, index=index)
+    (journal,) = household.node.logs.journals.values()
+    journal.backlog.on_waiting = lambda: None
+    for log in household.node.logs:
+        journal.attach(log)
 
-    async def commit():
-        loop = asyncio.get_running_loop()
-        outcome = loop.create_future()
-        GroupCommit(loop, household.pool).commit(household.node.partitions, outcome.set_result)
-        return await outcome
+    begun = journal.begin_round()
+    begun.run()
 
-    assert run_in_virtual_time(household.clock, commit()) == {}
-    assert {log.recovery_point for log in household.node.logs} == {1}
-    assert unsynced_paths(disk, [log.segments.active for log in household.node.logs]) == set()
+    assert journal.end_round(begun)
+    assert {log.tail.promised_end() for log in household.node.logs} == {1}
+    assert {log.segments.active.log.path for log in household.node.logs} <= set(disk.synced)
 
 
 def test_flush_makes_the_removal_durable_when_a_segment_is_removed_before_its_sync(disk):

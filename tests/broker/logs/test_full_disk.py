@@ -15,6 +15,7 @@ from odradek.protocol.messages.init_producer_id import InitProducerIdRequest, In
 from odradek.protocol.messages.produce import PartitionProduceData, ProduceRequest, TopicProduceData
 from odradek.records.builder import encode_batch
 from odradek.records.record import Record
+from tests.broker.logs.rounds import wait_for_retirement
 from tests.broker.sick_node import SickNode, run_scenario
 from tests.simulator.clients.client import NoResponse
 from tests.simulator.machine.disk import CrashKind
@@ -116,6 +117,7 @@ def test_topics_are_refused_while_the_metadata_log_has_no_room_and_the_node_goes
     async def scenario(node: SickNode) -> None:
         await node.create("orders")
         await node.produce("orders", b"before")
+        await wait_for_retirement()
         fill(node)
         assert await node.create("refused") == ErrorCode.KAFKA_STORAGE_ERROR
         await asyncio.sleep(30)
@@ -158,7 +160,7 @@ def test_partition_without_room_for_its_files_is_served_as_soon_as_there_is() ->
     run_scenario(scenario)
 
 
-def test_flush_that_finds_no_room_for_the_indexes_refuses_the_promise_and_loses_nothing() -> None:
+def test_acknowledgement_needs_no_room_for_the_indexes_and_loses_nothing() -> None:
     async def scenario(node: SickNode) -> None:
         await node.create("orders", flush_messages="1", index_interval_bytes="0")
         assert await node.produce("orders", b"0") == (0, 0)
@@ -168,9 +170,9 @@ def test_flush_that_finds_no_room_for_the_indexes_refuses_the_promise_and_loses_
 
         node.node.disk_fault = refuse
         sequence = {"producer_id": 7, "producer_epoch": 0, "base_sequence": 0}
-        assert await node.produce("orders", b"1", **sequence) == STORAGE_ERROR
+        assert await node.produce("orders", b"1", **sequence) == (0, 1)
+        await wait_for_retirement()
         node.node.disk_fault = None
-        # The batch is in the log; sent again it is known, and now there is room to keep the promise.
         assert await node.produce("orders", b"1", **sequence) == (0, 1)
         assert await node.produce("orders", b"2") == (0, 2)
         await node.crash_and_start(CrashKind.POWER)

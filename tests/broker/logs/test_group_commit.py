@@ -1,248 +1,160 @@
-"""Group commit (`flush.messages`): one wait for the disk serves everybody, and nobody hears or reads before it is over."""
+"""Group commit: one sync serves all waiting requests, and no response or consumer precedes it."""
 
 from __future__ import annotations
 
 import asyncio
 import errno
-import random
 import select
 import threading
 import time
-from collections.abc import Callable, Iterator
-from concurrent.futures import Executor, Future
+from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any, ParamSpec, TypeVar, cast
 
 import pytest
 
 from odradek.base.error_codes import ErrorCode
-from odradek.base.identifiers import Uuid
-from odradek.broker.logs.group_commit import GroupCommit, Outcome
-from odradek.broker.replicas.partition import Partition
-from odradek.config.topic.log_configuration import LogConfiguration
+from odradek.broker.metrics.disks import SYNC_TIMES, disk_families
 from odradek.protocol.messages.create_topics import CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse
 from odradek.protocol.messages.list_offsets import ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic
 from odradek.protocol.messages.produce import PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData
 from odradek.records.builder import encode_batch
 from odradek.records.record import Record
-from odradek.storage.directories.log_directories import LogDirectories
-from odradek.storage.directories.meta_properties import MetaProperties, write_meta_properties
-from odradek.storage.files.filesystem import File
-from odradek.storage.files.memory_filesystem import MemoryFileSystem
-from tests.broker.small_node import NODE_ID, SmallNode
+from odradek.storage.files.memory_filesystem import MemoryFile, MemoryFileSystem
+from tests.broker.logs.rounds import Rounds
+from tests.broker.small_node import SmallNode, directory_id, memory_log_directories, partition_record
 from tests.support.node_in_process import NodeInProcess
 from tests.support.polling import wait_until
 from tests.support.wire_client import WireClient
 
-P = ParamSpec("P")
-T = TypeVar("T")
 WAIT_S_MAX = 20
-DURABLE = LogConfiguration(flush_messages=1)
 
 
-class ManualExecutor(Executor):
-    """A pool that works when a test says so."""
+def with_rounds(scenario, paths=("/data",)):
+    async def run():
+        node = SmallNode()
+        node.logs = node.partitions._logs = memory_log_directories(node.clock, paths)
+        await scenario(node, Rounds(node))
 
-    def __init__(self) -> None:
-        self.waiting: list[Callable[[], None]] = []
-
-    def submit(self, function: Callable[P, T], /, *arguments: P.args, **named: P.kwargs) -> Future[T]:
-        future: Future[T] = Future()
-        self.waiting.append(lambda: future.set_result(function(*arguments, **named)))
-        return future
-
-    def work(self, position: int) -> None:
-        """Do one of the waiting pieces of work."""
-        self.waiting.pop(position)()
+    asyncio.run(run())
 
 
-class Desk:
-    """A group commit over a small node's partitions; `outcomes` has the outcome of each request, in order."""
+def test_writes_gather_while_the_disk_is_busy_and_share_the_next_round() -> None:
+    async def scenario(node, rounds):
+        node.create_topic("orders", 3)
+        node.append("orders", b"first")
+        rounds.turn.end()
+        for index in range(3):
+            node.append("orders", b"later", index=index)
+            rounds.turn.end()
+        assert rounds.running_count == 1
 
-    def __init__(self, node: SmallNode) -> None:
-        self.node = node
-        self.pool = ManualExecutor()
-        self.loop = asyncio.new_event_loop()
-        self.commits = GroupCommit(self.loop, self.pool)
-        self.outcomes: list[tuple[str, set[Partition]]] = []
+        await rounds.finish()
+        assert [partition.high_watermark for partition in node.partitions] == [1, 0, 0]
+        await rounds.finish()
 
-    def ask(self, name: str, *partitions: Partition) -> None:
-        def done(outcome: Outcome) -> None:
-            self.outcomes.append((name, set(outcome)))
+        assert [partition.high_watermark for partition in node.partitions] == [2, 1, 1]
+        assert rounds.running_count == 0
+        assert (["/data", "count"], 2) in dict(disk_families(node.logs.directories, ()))[SYNC_TIMES]
 
-        self.commits.commit(partitions, done)
-
-    def work(self, position: int = 0) -> None:
-        """Let a disk finish a round, by default the one that waits longest, and the loop hear of it."""
-        self.pool.work(position)
-        for _ in range(3):
-            self.loop.run_until_complete(asyncio.sleep(0))
+    with_rounds(scenario)
 
 
-@pytest.fixture
-def desk() -> Iterator[Desk]:
-    made = Desk(SmallNode(log_configuration=DURABLE))
-    yield made
-    made.loop.close()
+def test_nobody_sees_what_is_not_durable_yet() -> None:
+    async def scenario(node, rounds):
+        node.create_topic("orders")
+        partition = node.partition("orders")
+        node.append("orders", b"a", b"b")
+        rounds.turn.end()
+        node.append("orders", b"c")
+        assert (partition.log.log_end_offset, partition.high_watermark) == (3, 0)
+
+        await rounds.finish()
+
+        assert partition.high_watermark == 2
+
+    with_rounds(scenario)
 
 
-def test_requests_gather_while_the_disk_is_busy_and_are_served_together(desk: Desk) -> None:
-    desk.node.create_topic("orders")
-    partition = desk.node.partition("orders")
-    desk.node.append("orders", b"a")
-    desk.ask("first", partition)
-    for name in ("second", "third", "fourth"):
-        desk.node.append("orders", name.encode())
-        desk.ask(name, partition)
-    assert len(desk.pool.waiting) == 1
+def test_failed_sync_takes_the_directory_offline_with_the_writes_after_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A later sync may succeed although the disk has lost what the first one was for."""
 
-    desk.work()
-    assert desk.outcomes == [("first", set())]
-    assert partition.log.recovery_point == 1
-    assert len(desk.pool.waiting) == 1
+    def fail(file):
+        raise OSError(errno.EIO, "the disk is sick")
 
-    desk.work()
-    assert [name for name, _ in desk.outcomes] == ["first", "second", "third", "fourth"]
-    assert partition.log.recovery_point == 4
-    assert desk.pool.waiting == []
+    async def scenario(node, rounds):
+        node.create_topic("orders")
+        partition = node.partition("orders")
+        node.append("orders", b"a")
+        rounds.turn.end()
+        node.append("orders", b"b")
 
+        with monkeypatch.context() as broken:
+            broken.setattr(MemoryFile, "sync_data", fail)
+            await rounds.finish()
+        await rounds.finish()
 
-def test_nobody_sees_what_is_not_durable_yet(desk: Desk) -> None:
-    desk.node.create_topic("orders")
-    partition = desk.node.partition("orders")
-    desk.node.append("orders", b"a", b"b")
-    desk.ask("first", partition)
-    desk.node.append("orders", b"c")
-    assert (partition.log.log_end_offset, partition.high_watermark) == (3, 0)
+        assert partition.log.is_offline
+        assert (partition.high_watermark, partition.log.tail.promised_end()) == (0, 0)
+        assert node.logs.has_failed_directory
 
-    desk.work()
-    partition.after_append()
-
-    assert partition.high_watermark == 2
+    with_rounds(scenario)
 
 
-def test_who_promises_less_shows_more() -> None:
-    """flush.messages=3: up to two records are shown and acknowledged before the disk has them, as with Kafka."""
-    node = SmallNode(log_configuration=LogConfiguration(flush_messages=3))
-    node.create_topic("orders")
-    partition = node.partition("orders")
-    node.append("orders", b"a", b"b")
-    assert partition.high_watermark == 2
-    assert not partition.log.is_flush_due
+def test_slow_disk_delays_no_other() -> None:
+    async def scenario(node, rounds):
+        topic_id = node.create_topic("orders")
+        second = partition_record(topic_id, 1)
+        second.directories = [directory_id(1)]
+        node.replay(second)
+        slow, fast = node.partition("orders", 0), node.partition("orders", 1)
+        assert (slow.log.directory, fast.log.directory) == ("/one/orders-0", "/two/orders-1")
+        node.append("orders", b"a", index=0)
+        node.append("orders", b"a", index=1)
+        rounds.turn.end()
 
-    node.append("orders", b"c")
+        await rounds.finish(1)
 
-    assert partition.high_watermark == 2
-    assert partition.log.is_flush_due
+        assert (slow.high_watermark, fast.high_watermark) == (0, 1)
 
-
-def test_failed_flush_refuses_the_requests_behind_it_too(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A disk that has refused once and says yes the next time may have lost what the first wait was for."""
-    desk.node.create_topic("orders")
-    partition = desk.node.partition("orders")
-    desk.node.append("orders", b"a")
-    desk.ask("first", partition)
-    desk.node.append("orders", b"b")
-    desk.ask("second", partition)
-
-    with monkeypatch.context() as broken:
-        broken.setattr(type(partition.log.segments.active.log.file()), "fsync", _refuse)
-        desk.work()
-    desk.work()
-
-    assert desk.outcomes == [("first", {partition}), ("second", {partition})]
-    assert partition.log.is_offline
-    assert partition.log.recovery_point == 0
-
-
-def test_disks_have_rounds_of_their_own() -> None:
-    node = SmallNode(log_configuration=DURABLE)
-    # The registry takes the directory with the fewest logs: one partition on each of two disks.
-    node.logs = _two_disks(node)
-    node.partitions._logs = node.logs
-    node.create_topic("orders", 2)
-    desk = Desk(node)
-    slow, fast = node.partition("orders", 0), node.partition("orders", 1)
-    assert slow.log.directory.rpartition("/")[0] != fast.log.directory.rpartition("/")[0]
-    node.append("orders", b"a", index=0)
-    node.append("orders", b"a", index=1)
-    desk.ask("slow", slow)
-    desk.ask("both", slow, fast)
-    desk.ask("fast", fast)
-
-    desk.work(1)
-    assert desk.outcomes == [], "who waits for both disks waits for the slow one"
-    desk.work(1)
-    assert desk.outcomes == [("fast", set())]
-    desk.work()
-    desk.work()
-
-    assert desk.outcomes == [("fast", set()), ("slow", set()), ("both", set())]
-    assert desk.pool.waiting == []
-    desk.loop.close()
-
-
-def _two_disks(node: SmallNode) -> LogDirectories:
-    filesystem = MemoryFileSystem()
-    for number, path in enumerate(("/one", "/two")):
-        filesystem.make_directories(path)
-        # Neither is the one that the topic's record names.
-        directory_id = Uuid(bytes(15) + bytes([200 + number]))
-        write_meta_properties(filesystem, path, MetaProperties(cluster_id="small", node_id=NODE_ID, directory_id=directory_id), 0)
-    return LogDirectories.open(filesystem, ("/one", "/two"), node.clock, random.Random(3), node_id=NODE_ID)
-
-
-def _refuse(file: File) -> None:
-    raise OSError(errno.EIO, "the disk is sick")
+    with_rounds(scenario, ("/one", "/two"))
 
 
 # The whole node.
 
 
 class GatedFile:
-    """A file whose fsync waits at the gate of its file system."""
+    """A journal file whose syncs wait at the gate of its file system."""
 
-    def __init__(self, file: File, gate: Callable[[], None]) -> None:
-        self._file, self._gate = file, gate
+    def __init__(self, file, filesystem):
+        self.write_at = file.write_at
+        self._filesystem = filesystem
 
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._file, name)
-
-    def fsync(self) -> None:
-        self._gate()
+    def sync_data(self):
+        self._filesystem.entered.append(self)
+        assert self._filesystem.gate.wait(WAIT_S_MAX)
 
 
 class GatedFileSystem(MemoryFileSystem):
-    """Counts the fsyncs of the logs of one topic, and lets them return only when the gate is open."""
+    """Counts the journal's syncs, and lets them return only while the gate is open."""
 
-    __slots__ = ("entered", "gate", "topic")
+    __slots__ = ("entered", "gate")
 
-    def __init__(self, topic: str) -> None:
+    def __init__(self) -> None:
         super().__init__(lambda: int(time.time() * 1000))
-        self.topic = topic
-        self.entered: list[str] = []
+        self.entered = []
         self.gate = threading.Event()
         self.gate.set()
 
-    def open(self, path: str, *, create: bool = False) -> File:  # type: ignore[override]
-        file = super().open(path, create=create)
-        if f"/{self.topic}-" not in path or not path.endswith(".log"):
-            return file
-
-        def wait() -> None:
-            self.entered.append(path)
-            assert self.gate.wait(WAIT_S_MAX)
-
-        return cast(File, GatedFile(file, wait))
+    def open_in_place(self, path):
+        return GatedFile(super().open_in_place(path), self)
 
 
 @contextmanager
 def gated_node() -> Iterator[tuple[NodeInProcess, GatedFileSystem]]:
-    filesystem = GatedFileSystem("durable")
+    filesystem = GatedFileSystem()
     with NodeInProcess(filesystem=filesystem) as node:
         client = node.client()
-        configs = [CreatableTopicConfig(name="flush.messages", value="1")]
-        topic = CreatableTopic(name="durable", num_partitions=2, replication_factor=1, configs=configs)
+        topic = CreatableTopic(name="durable", num_partitions=2, replication_factor=1)
         client.request(CreateTopicsRequest(topics=[topic]), CreateTopicsResponse, 7)
         client.close()
         yield node, filesystem
@@ -316,11 +228,11 @@ def test_repetition_of_what_is_not_durable_yet_waits_too() -> None:
             client.close()
 
 
-def test_other_partitions_are_served_while_a_disk_is_waited_for() -> None:
-    """Produces to the topic without the promise get a response at once, and its reader reads."""
+def test_topic_with_write_caching_is_served_while_the_disk_syncs() -> None:
     with gated_node() as (node, filesystem):
         client, waiting = node.client(), node.client()
-        topic = CreatableTopic(name="quick", num_partitions=1, replication_factor=1)
+        configs = [CreatableTopicConfig(name="write.caching", value="true")]
+        topic = CreatableTopic(name="quick", num_partitions=1, replication_factor=1, configs=configs)
         client.request(CreateTopicsRequest(topics=[topic]), CreateTopicsResponse, 7)
         filesystem.gate.clear()
         waiting.send(produce_request(0, 1), 9)

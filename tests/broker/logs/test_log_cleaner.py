@@ -35,6 +35,7 @@ from odradek.records.batch import decode_records, iterate_batches
 from odradek.records.builder import encode_batch
 from odradek.records.record import Record
 from odradek.storage.files.checkpoint_file import CLEANER_OFFSET_CHECKPOINT
+from tests.broker.logs.rounds import wait_for_retirement
 from tests.broker.sick_node import SickNode, run_scenario
 from tests.simulator.machine.disk import CrashKind
 
@@ -340,12 +341,12 @@ def test_tombstone_of_an_idle_log_is_removed_by_one_more_compaction(restarts, mo
 
 def test_compaction_that_does_not_fit_waits_for_more_disk_space() -> None:
     async def scenario(node: SickNode) -> None:
-        await node.create("customers", cleanup_policy="compact", internal_segment_bytes="100000", min_compaction_lag_ms="20000")
+        await node.create("customers", cleanup_policy="compact", internal_segment_bytes="100000", min_compaction_lag_ms="50000")
         for key in [0] * 9 + list(range(1, 29)):
             batch = encode_batch([Record(0, node.clock.now_ms(), b"%d" % key, bytes(10_000), ())])
             assert (await node.send("customers", batch))[0] == ErrorCode.NONE
         capacity_bytes = node.disk.capacity_bytes
-        await asyncio.sleep(10)
+        await wait_for_retirement()
         node.disk.capacity_bytes = node.disk.used_bytes + 5_000
 
         await asyncio.sleep(400)

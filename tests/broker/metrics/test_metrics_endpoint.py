@@ -70,11 +70,11 @@ def scraped(node: NodeInProcess) -> dict[str, dict[Labels, float]]:
         text = response.read().decode()
     families = list(text_string_to_metric_families(text))
     assert len({family.name for family in families}) == len(families), "a metric is there twice"
-    assert all(family.type in ("gauge", "counter") and family.documentation for family in families)
+    assert all(family.type in ("gauge", "counter", "histogram") and family.documentation for family in families)
     metrics: dict[str, dict[Labels, float]] = {name: {} for name in re.findall(r"^# TYPE (\S+)", text, re.MULTILINE)}
     for family in families:
         for sample in family.samples:
-            metrics[sample.name][tuple(sample.labels.values())] = sample.value
+            metrics.setdefault(sample.name, {})[tuple(sample.labels.values())] = sample.value
     return metrics
 
 
@@ -398,7 +398,6 @@ def test_errors_are_counted_once_on_the_fast_paths_and_in_handlers():
 def test_flushes_are_counted(node):
     work = ClusterWork("127.0.0.1", node.port)
     work.create_topic("flushed", 1)
-    work.set_topic("flushed", "flush.messages", "1")
     before = scraped(node)["kafka_log_logflushstats_logflushrateandtimems_count"][()]
     work.write("flushed", 0, 1)
     work.close()

@@ -7,7 +7,6 @@ from collections.abc import Callable, Coroutine, Sequence
 from concurrent.futures import Executor, Future
 from typing import ParamSpec, TypeVar
 
-from odradek.broker.logs.group_commit import GroupCommit
 from odradek.broker.produce.append_turn import AppendTurn
 from odradek.broker.produce.conversions import Conversions
 from odradek.broker.produce.inline_validation import InlineValidation
@@ -80,7 +79,7 @@ class Bench:
         self.writers = HeldThreads()
         self.node.write_with(self.writers)
         large_writes = LargeWrites(loop, lambda: True, patience_s=0)
-        appends = AppendTurn(self.turn, self.node.purgatory, self.node.clock, GroupCommit(loop, self.node.pool), large_writes)
+        appends = AppendTurn(self.turn, self.node.purgatory, self.node.clock, large_writes)
         parts = coordinator_parts(self.node, appends)
         transactional = TransactionalProduce(transaction_coordinator(parts), parts.partitions, parts.configuration, parts.clock)
         slow_path = ProduceSlowPath(parts.partitions, parts.metadata, self.node.endpoints)

@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import Callable
 from concurrent.futures import Executor
 
-from odradek.broker.logs.group_commit import GroupCommit
 from odradek.broker.produce.append_turn import AppendTurn
 from odradek.broker.replicas.large_writes import LargeWrites
 from odradek.net.turn import Turn
@@ -28,7 +27,7 @@ def in_a_turn(work: Callable[[SmallNode, Turn, AppendTurn], None], threads: Exec
         turn = Turn(loop.call_soon)
         node.write_with(threads)
         large_writes = None if threads is None else LargeWrites(loop, lambda: is_disk_busy)
-        work(node, turn, AppendTurn(turn, node.purgatory, node.clock, GroupCommit(loop, node.pool), large_writes))
+        work(node, turn, AppendTurn(turn, node.purgatory, node.clock, large_writes))
 
     asyncio.run(scenario())
 

@@ -9,7 +9,6 @@ from collections.abc import Callable, Coroutine, Sequence
 import pytest
 
 from odradek.base.error_codes import ErrorCode
-from odradek.broker.logs.group_commit import GroupCommit
 from odradek.broker.produce.append_turn import AppendTurn
 from odradek.broker.produce.path import ProducePath
 from odradek.broker.produce.slow_path import ProduceSlowPath
@@ -23,6 +22,7 @@ from odradek.protocol.messages.produce import PartitionProduceData, ProduceReque
 from odradek.storage.errors import NoRoom
 from odradek.storage.files.memory_filesystem import MemoryFile
 from tests.broker.coordinators.lone_shard import coordinator_parts, transaction_coordinator
+from tests.broker.logs.rounds import Rounds
 from tests.broker.produce.bench import conversions_in
 from tests.broker.produce.test_produce_path import request_frame
 from tests.broker.small_node import NODE_ID, SmallNode, batch_of, partition_record
@@ -41,12 +41,13 @@ class Scenario:
 
     def __init__(self, threads: HeldThreads | None = None) -> None:
         loop = asyncio.get_running_loop()
-        self.node = SmallNode()
-        self.node.log_configuration_by_topic["durable"] = LogConfiguration(flush_messages=1)
+        self.node = SmallNode(log_configuration=LogConfiguration(is_write_cached=True))
+        self.node.log_configuration_by_topic["durable"] = LogConfiguration()
         self.turn = Turn(lambda callback: None)
+        self.rounds = Rounds(self.node, self.turn)
         self.node.write_with(threads)
         large_writes = None if threads is None else LargeWrites(loop, lambda: True, bytes_min=1, patience_s=0)
-        appends = AppendTurn(self.turn, self.node.purgatory, self.node.clock, GroupCommit(loop, self.node.pool), large_writes)
+        appends = AppendTurn(self.turn, self.node.purgatory, self.node.clock, large_writes)
         self.node.logs.on_shortage = appends.refuse_until_end
         parts = coordinator_parts(self.node, appends)
         transactional = TransactionalProduce(transaction_coordinator(parts), parts.partitions, parts.configuration, parts.clock)
@@ -93,11 +94,6 @@ def run_scenario(work: Callable[[Scenario], Coroutine[None, None, None]]) -> Non
         await work(Scenario())
 
     asyncio.run(scenario())
-
-
-async def let_the_disk_work() -> None:
-    for _ in range(5):
-        await asyncio.sleep(0)
 
 
 def test_response_waits_for_the_replicas_in_sync_and_leaves_when_they_are_fewer() -> None:
@@ -150,11 +146,27 @@ def test_the_disk_is_waited_for_beyond_the_time_of_the_request() -> None:
         scenario.produce("durable", acks=acks)
         scenario.node.advance(TIMEOUT_MS)
         assert scenario.codes() is None
-        await let_the_disk_work()
+        await scenario.rounds.finish()
         assert scenario.codes() == [ErrorCode.NONE]
 
     run_scenario(lambda scenario: work(scenario, 1))
     run_scenario(lambda scenario: work(scenario, -1))
+
+
+@pytest.mark.parametrize("is_synced_in_time", [True, False])
+def test_request_that_waits_for_replicas_times_out_once_its_time_is_over_and_the_disk_has_synced(is_synced_in_time) -> None:
+    async def work(scenario: Scenario) -> None:
+        scenario.node.create_topic("durable", replicas=(NODE_ID, OTHER_NODE))
+        scenario.produce("durable")
+        if is_synced_in_time:
+            await scenario.rounds.finish()
+        scenario.node.advance(TIMEOUT_MS)
+        if not is_synced_in_time:
+            assert scenario.codes() is None
+            await scenario.rounds.finish()
+        assert scenario.codes() == [ErrorCode.REQUEST_TIMED_OUT]
+
+    run_scenario(work)
 
 
 def test_leadership_that_ends_while_the_disk_works_is_an_error() -> None:
@@ -165,7 +177,7 @@ def test_leadership_that_ends_while_the_disk_works_is_an_error() -> None:
         scenario.produce("durable", acks=1)
         scenario.node.replay(partition_record(topic_id, leader=OTHER_NODE, replicas=(NODE_ID, OTHER_NODE), leader_epoch=1))
         assert scenario.codes() == [ErrorCode.NOT_LEADER_OR_FOLLOWER]
-        await let_the_disk_work()
+        await scenario.rounds.finish()
         assert scenario.codes() == [ErrorCode.NOT_LEADER_OR_FOLLOWER]
 
     run_scenario(work)

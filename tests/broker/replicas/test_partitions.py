@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import replace
 
 import pytest
@@ -14,6 +15,7 @@ from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.metadata.partition_registration import NO_LEADER
 from odradek.protocol.internal_records.metadata import ConfigRecord, PartitionChangeRecord, RemoveTopicRecord, TopicRecord
 from odradek.records.header import parse_header
+from tests.broker.logs.rounds import Rounds
 from tests.broker.small_node import NODE_ID, SmallNode, batch_of, partition_record
 
 
@@ -97,17 +99,21 @@ def test_what_was_staged_belongs_to_the_leadership_that_took_it() -> None:
 
 @pytest.mark.parametrize(("replicas", "seen"), [((NODE_ID,), 1), ((NODE_ID, 2), 0)])
 def test_what_an_fsync_finishes_after_the_leadership_is_visible_if_nobody_else_can_lead(replicas: tuple[int, ...], seen: int) -> None:
-    node = SmallNode(log_configuration=LogConfiguration(flush_messages=1))
-    topic_id = node.create_topic("orders", replicas=replicas)
-    node.append("orders", b"0")
-    partition = node.partition("orders")
+    async def scenario() -> None:
+        node = SmallNode()
+        rounds = Rounds(node)
+        topic_id = node.create_topic("orders", replicas=replicas)
+        node.append("orders", b"0")
+        rounds.turn.end()
+        partition = node.partition("orders")
 
-    node.replay(PartitionChangeRecord(topic_id=topic_id, partition_id=0, leader=NO_LEADER, isr=[], eligible_leader_replicas=[NODE_ID]))
-    assert partition.high_watermark == 0
-    partition.log.flush()
-    partition.after_append()
+        node.replay(PartitionChangeRecord(topic_id=topic_id, partition_id=0, leader=NO_LEADER, isr=[], eligible_leader_replicas=[NODE_ID]))
+        assert partition.high_watermark == 0
+        await rounds.finish()
 
-    assert partition.high_watermark == seen
+        assert partition.high_watermark == seen
+
+    asyncio.run(scenario())
 
 
 def test_leadership_comes_and_goes_with_the_registration() -> None:

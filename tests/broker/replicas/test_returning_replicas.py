@@ -168,7 +168,7 @@ def test_controller_warns_when_it_cannot_query_the_brokers(monkeypatch):
 
 def test_log_with_a_gap_loses_the_unclean_recovery_to_a_complete_one():
     async def scenario(cluster):
-        await create_on(cluster, 1, 2, segment_ms="100")
+        await create_on(cluster, 1, 2, segment_ms="100", write_caching="true")
         for value in (b"one", b"two", b"three"):
             await produce(cluster, value)
             await asyncio.sleep(0.2)

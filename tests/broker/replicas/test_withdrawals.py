@@ -13,6 +13,7 @@ from odradek.protocol.messages import assign_replicas_to_dirs as assign
 from odradek.protocol.messages import delete_records, delete_topics
 from odradek.protocol.messages import incremental_alter_configs as configs
 from odradek.storage.files.disk_space import AUTOMATIC, reserve_for
+from tests.broker.logs.rounds import wait_for_retirement
 from tests.simulator.clients.client import SimulatedClient
 from tests.simulator.lasting.cluster import DISK_BYTES, NODE_IDS, TOPIC, TOPIC_RESOURCE, Reader, run_cluster, succeeds, write
 from tests.simulator.machine.disk import CrashKind
@@ -66,8 +67,10 @@ def test_full_cluster_is_read_and_administered_after_a_restart_and_resumes_write
         await cluster.start()
         await write(cluster, LARGE)
         written = [LARGE]
-        while await succeeds(cluster.write(cluster.admin, LARGE)):
-            written.append(LARGE)
+        for _ in range(2):
+            while await succeeds(cluster.write(cluster.admin, LARGE)):
+                written.append(LARGE)
+            await wait_for_retirement()
         for node in cluster.nodes:
             await node.crash(CrashKind.PROCESS)
             if has_other_program:
@@ -114,6 +117,7 @@ def test_full_leader_stays_withdrawn_across_a_restart_until_deleted_records_free
         await cluster.start()
         for _ in range(20):
             await write(cluster, LARGE)
+        await wait_for_retirement()
         fill(cluster.node(1))
         filled_s = cluster.now_s
         await write(cluster, LARGE)

@@ -24,6 +24,8 @@ from tests.simulator.standby.checks import check_equal, latest_values
 from tests.simulator.standby.workload import COMPACTED, SMALL_SEGMENTS, create_all
 from tests.simulator.tiered_storage import TOPIC_SETTINGS
 
+# Only such a topic can lose acknowledged records in a power loss.
+CACHED = {"write.caching": "true"}
 TIERED = NewTopic(1, settings={**SMALL_SEGMENTS, **TOPIC_SETTINGS})
 
 
@@ -265,7 +267,7 @@ def test_standby_halts_when_the_primary_loses_committed_records_and_saves_them_o
     pair = Pair()
 
     async def scenario():
-        await pair.start()
+        await pair.start(orders=NewTopic(1, settings=CACHED))
         await write(pair.east, *numbered("old", 20))
         await pair.west.catch_up()
         await pair.east.nodes[0].crash(CrashKind.POWER)
@@ -289,7 +291,7 @@ def test_standby_that_has_lost_records_of_its_point_is_not_promoted_until_it_has
     pair = Pair()
 
     async def scenario():
-        await pair.start()
+        await pair.start(orders=NewTopic(1, settings=CACHED))
         await write(pair.east, *numbered("a", 20))
         await pair.west.catch_up()
         pair.separate()
@@ -310,7 +312,7 @@ def test_standby_copies_a_partition_again_when_the_primary_has_compacted_what_it
     pair = Pair()
 
     async def scenario():
-        await pair.start(orders=NewTopic(1, settings={**COMPACTED, "internal.segment.bytes": 4000}))
+        await pair.start(orders=NewTopic(1, settings={**COMPACTED, **CACHED, "internal.segment.bytes": 4000}))
         await write(pair.east, *numbered("a", 20))
         await pair.west.catch_up()
         await pair.west.nodes[0].crash(CrashKind.POWER)
@@ -486,7 +488,7 @@ def test_rejoin_finishes_when_an_idle_primary_has_lost_records_of_a_compacted_to
     pair = Pair()
 
     async def scenario():
-        await pair.start(orders=NewTopic(1, settings={"cleanup.policy": "compact"}))
+        await pair.start(orders=NewTopic(1, settings={"cleanup.policy": "compact", **CACHED}))
         await write(pair.east, "kept")
         filesystem, path = pair.east.nodes[0].disk.mount(), "/data/orders-0/00000000000000000000.log"
         flushed = filesystem.read_bytes(path)

@@ -10,12 +10,13 @@ from odradek.broker.tiering.tiered_storage import TieredStorage
 from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.standby.log_comparison import stored_gaps
 from odradek.standby.progress import AHEAD
+from tests.broker.logs.rounds import wait_for_retirement
 from tests.broker.standby.pair import ORDERS, Pair, numbered, promote, restart, values_in, write
-from tests.broker.standby.test_following import TIERED
+from tests.broker.standby.test_following import CACHED, TIERED
 from tests.simulator.machine.disk import CrashKind
 from tests.simulator.standby.checks import check_equal
 
-SMALL_SEGMENTS = {"internal.segment.bytes": "1024"}
+SMALL_SEGMENTS = {"internal.segment.bytes": "1024", **CACHED}
 VALUES = numbered("a", 60)
 
 
@@ -88,6 +89,7 @@ def test_gap_is_found_in_the_remote_store_of_the_standby(monkeypatch):
         while pair.west.nodes[0].disk.mount().exists(f"/data/orders-0/{0:020}.log"):
             await asyncio.sleep(1)
         await asyncio.sleep(5)
+        await wait_for_retirement()
         await lose_segments(pair.east.nodes, 1)
         await pair.east.start()
 

@@ -442,7 +442,7 @@ def test_rejoin_copies_a_log_again_that_a_power_loss_has_left_with_a_gap():
     pair = Pair()
 
     async def scenario():
-        await pair.start(orders=NewTopic(1, settings={"internal.segment.bytes": "1024"}))
+        await pair.start(orders=NewTopic(1, settings={"internal.segment.bytes": "1024", "write.caching": "true"}))
         await write(pair.east, *numbered("a", 35))
         await pair.west.catch_up()
         node = pair.east.nodes[0]

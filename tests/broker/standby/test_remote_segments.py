@@ -9,6 +9,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.broker.standby import batch_lookup, saved_records
 from odradek.broker.standby.fetcher import PARTITION_BYTES_MIN, RESPONSE_BYTES_MAX, PrimaryFetcher
 from odradek.client.admin.core.topic_calls import NewTopic
+from tests.broker.logs.rounds import wait_for_retirement
 from tests.broker.standby.pair import ORDERS, Pair, numbered, promote, values_in, write
 from tests.broker.standby.test_following import TIERED
 from tests.broker.standby.test_primary_gaps import lose_segments
@@ -56,6 +57,7 @@ def test_rejoin_saves_the_logs_records_if_a_remote_segment_continues_with_an_ear
         await write(pair.west, *numbered("kept", 60))
         await pair.east.catch_up()
         await until_tiered(pair.east, ORDERS, 20)
+        await wait_for_retirement()
 
         # The standby halts, and its rejoin saves the whole log.
         await lose_segments(pair.west.nodes, 0)

@@ -6,6 +6,7 @@ from itertools import permutations
 import pytest
 
 from odradek.broker.configs.dynamic import DynamicConfiguration
+from odradek.config.broker.own_settings import OWN_SETTINGS
 from odradek.config.broker.table import BROKER_SETTINGS
 from odradek.config.settings import Settings
 from odradek.metadata.image import EMPTY_IMAGE
@@ -107,10 +108,10 @@ def test_every_copied_offset_is_found_however_copies_overlap():
 
 
 def test_remote_log_metadata_is_flushed_before_local_retention_relies_on_it():
-    configuration = DynamicConfiguration(Settings.of(BROKER_SETTINGS, {"node.id": "1"}), 1)
+    configuration = DynamicConfiguration(Settings.of({**BROKER_SETTINGS, **OWN_SETTINGS}, {"node.id": "1", "write.caching": "true"}), 1)
 
-    assert configuration.log_configuration(REMOTE_LOG_METADATA_TOPIC, EMPTY_IMAGE).flush_messages == 1
-    assert configuration.log_configuration("orders", EMPTY_IMAGE).flush_messages > 1
+    assert not configuration.log_configuration(REMOTE_LOG_METADATA_TOPIC, EMPTY_IMAGE).is_write_cached
+    assert configuration.log_configuration("orders", EMPTY_IMAGE).is_write_cached
 
 
 def test_copy_counts_although_compaction_left_the_first_offsets_without_an_epoch():

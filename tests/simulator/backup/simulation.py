@@ -178,7 +178,7 @@ class _Run:
         await region.start()
         await create_topics(region, is_tiered=self._plan.is_tiered)
         replicas = {"assignments": [[1, 2][: region.size]]}
-        lossy = {"unclean.leader.election.enable": "true", "min.insync.replicas": "1"}
+        lossy = {"unclean.leader.election.enable": "true", "min.insync.replicas": "1", "write.caching": "true"}
         topics = {EVENTS.topic: NewTopic(**replicas, settings=lossy), TABLE.topic: NewTopic(**replicas, settings=COMPACTED | lossy)}
         await create_all(region, TOPICS | topics | {"erased": NewTopic(1)})
         await self._change_settings(0)

@@ -2,7 +2,7 @@
 
     sent         every record that any producer ever put on the wire; nothing else may be read
     at           what is at an offset because a response said so: an acknowledgement, or a fetch
-    durable_end  everything known below survives a power cut: it was acknowledged while `flush.messages` was 1
+    durable_end  everything known below survives a power cut: it was acknowledged or read without `write.caching`
     visible_end  the high watermark is at least this: a response said so
     log_start    the largest log start in any response; `firm_log_start` is the part of it that a crash does not take back
 
@@ -70,6 +70,8 @@ class PartitionHistory:
     retention_ms_min: int | None = None
     crashes: int = 0
     power_cuts: int = 0
+    # The topic has never had `write.caching`, so a power cut may take nothing that any response has shown.
+    was_always_synced: bool = False
     # The topic has the name of a deleted one. If a power cut brings that one's log back and tears its topic id, the new topic goes on where
     # the old one's log began, since nobody knows any more whose it is: offsets are rather left out than given twice.
     may_inherit_start: bool = False
@@ -140,6 +142,8 @@ class PartitionHistory:
         if not is_power_cut:
             return
         self.power_cuts += 1
+        if self.was_always_synced:
+            self.durable_end = max(self.durable_end, self.visible_end)
         self.holes_from = self.durable_end if self.holes_from is None else min(self.holes_from, self.durable_end)
         self.visible_end = min(self.visible_end, max(self.durable_end, self.firm_log_start))
         for offset in [offset for offset in self.at if offset >= self.durable_end]:
@@ -156,7 +160,7 @@ class TopicHistory:
     topic_id: Uuid
     partitions: list[PartitionHistory]
     configs: dict[str, str]
-    # Since which change of the settings `flush.messages` is 1 for certain; None from the moment when somebody asks for anything else.
+    # Since which change of the settings `write.caching` is off for certain; None from the moment when somebody asks for it.
     flushed_since: int | None
     changes_count: int = 0
     # Whether other incarnations have its name: then nobody calls it by its name who could mean another one.

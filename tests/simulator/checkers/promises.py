@@ -198,7 +198,7 @@ class AllCheckers:
     def acknowledged(
         self, partition: PartitionHistory, asked: Moment, base_offset: int, values: Sequence[bytes], *, is_durable: bool
     ) -> None:
-        """`is_durable`: `flush.messages` was 1 from before the request until after its response."""
+        """`is_durable`: `write.caching` was off from before the request until after its response."""
         if partition.is_outdated(asked) and not is_durable:
             # The power went between the response and its arrival: nothing was promised for that.
             return

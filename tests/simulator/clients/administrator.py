@@ -35,20 +35,24 @@ TOPIC_RESOURCE = 2
 SET = 0
 PARTITIONS_MAX = 3
 FLUSH_MESSAGES = "flush.messages"
+WRITE_CACHING = "write.caching"
+NO_LIMIT = "9223372036854775807"
 RETENTION_MS = "retention.ms"
 RETENTION_BYTES = "retention.bytes"
 TIMEOUT_MS = 4_000
 # What a topic may be created with, and changed to while it is used.
 CHOICES: dict[str, tuple[str, ...]] = {
-    FLUSH_MESSAGES: ("1", "1", "3", "9223372036854775807"),
-    "flush.ms": ("9223372036854775807", "1500"),
+    WRITE_CACHING: ("true", "false"),
+    # Neither of these may weaken the default.
+    FLUSH_MESSAGES: ("3", NO_LIMIT, NO_LIMIT),
+    "flush.ms": (NO_LIMIT, NO_LIMIT, "1500"),
     "segment.ms": ("604800000", "2000", "700"),
     "internal.segment.bytes": ("9000", "60000"),
     RETENTION_MS: ("604800000", "15000"),
     "segment.index.bytes": ("10485760", "96"),
     "index.interval.bytes": ("4096", "1"),
 }
-CHANGEABLE = (FLUSH_MESSAGES, "flush.ms", "segment.ms", "index.interval.bytes")
+CHANGEABLE = (WRITE_CACHING, FLUSH_MESSAGES, "flush.ms", "segment.ms", "index.interval.bytes")
 
 
 class Keeper:
@@ -118,11 +122,13 @@ class Keeper:
             else:
                 raise BrokenPromise("no nonsense", f"creating {name} got {code.name}: {result.error_message}")
         partitions = [PartitionHistory(name, topic_id, index) for index in range(asked.num_partitions)]
+        is_synced = configs.get(WRITE_CACHING) != "true"
         for partition in partitions:
+            partition.was_always_synced = is_synced
             partition.may_inherit_start = former_name is not None
             if RETENTION_MS in configs:
                 partition.retention_ms_min = int(configs[RETENTION_MS])
-        topic = TopicHistory(name, topic_id, partitions, configs, 0 if configs.get(FLUSH_MESSAGES) == "1" else None)
+        topic = TopicHistory(name, topic_id, partitions, configs, 0 if is_synced else None)
         topic.is_name_shared = is_name_shared
         self._scene.topics.append(topic)
         self._on_topic(topic)
@@ -187,8 +193,10 @@ class Keeper:
         topic = self._rng.choice(self._scene.living_topics())
         key = self._rng.choice(CHANGEABLE)
         value = self._rng.choice(CHOICES[key])
-        if key == FLUSH_MESSAGES:
+        if (key, value) == (WRITE_CACHING, "true"):
             topic.flushed_since = None
+            for partition in topic.partitions:
+                partition.was_always_synced = False
         changed = AlterConfigsResource(TOPIC_RESOURCE, topic.name, [AlterableConfig(key, SET, value)])
         response = await self._client.request(
             IncrementalAlterConfigsRequest(resources=[changed]), IncrementalAlterConfigsResponse, ALTER_CONFIGS_VERSION
@@ -197,7 +205,7 @@ class Keeper:
         self._scene.note(self.name, f"set {key}={value} of {topic.name}", {"error": code.name})
         if code is ErrorCode.NONE:
             topic.changes_count += 1
-            if key == FLUSH_MESSAGES and value == "1":
+            if (key, value) == (WRITE_CACHING, "false"):
                 topic.flushed_since = topic.changes_count
         elif code in UNKNOWN:
             self._scene.check_unknown(topic, code)

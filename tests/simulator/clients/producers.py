@@ -277,7 +277,7 @@ class Producer:
         return code
 
     def _acknowledge(self, course: Course, batch: Batch, asked: Moment, base_offset: int, was_flushed: int | None) -> None:
-        """Show the checker what the node promised. It is for the disk if `flush.messages` was 1 from before the request until now."""
+        """Show the checker what the node promised. It is for the disk if `write.caching` was off from before the request until now."""
         is_durable = was_flushed is not None and was_flushed == self._topic.flushed_since
         batch.base_offset = base_offset
         self._scene.checker.acknowledged(course.partition, asked, base_offset, batch.values, is_durable=is_durable)

@@ -1,9 +1,9 @@
 """Draws the events of a durability run and keeps them within the fault budget.
 
 The budget is what the documentation guarantees: a record that two replicas have survives the loss of any one node. So only one broker
-may lose data (by a power loss, a failed disk or a wiped disk) between two recoveries. Everything that loses no data is unlimited: any
-number of nodes may be stopped, killed, isolated or started with different settings at the same time. A single node may lose
-power only if it flushes every write, and it never loses a disk.
+may lose data (by a failed or a wiped disk) between two recoveries, and a single node never does. Everything that loses no data is
+unlimited: any number of nodes may lose power, or be stopped, killed, isolated or started with different settings at the same time. Only
+with `write.caching` does a power loss count as a loss of data.
 """
 
 from __future__ import annotations
@@ -133,23 +133,27 @@ class Events:
             await machine.crash(CrashKind.PROCESS)
 
     async def _lose_power(self) -> None:
-        if self._cluster.plan.flushes_every_write:
-            await self._lose_power_during_write()
+        if not self._cluster.plan.caches_writes:
+            machines = self._cluster.machines
+            await self._lose_power_during_write(self._rng.sample(machines, self._rng.randint(1, len(machines))))
         elif machine := self._damage(Event.POWER_LOSS, self._cluster.brokers):
             await machine.crash(CrashKind.POWER)
 
-    async def _lose_power_during_write(self) -> None:
-        """Cut the power of a single node while a write waits for its disk. Between writes, the node has flushed almost everything."""
-        (machine,) = self._cluster.brokers
-        if not machine.is_up:
-            await machine.start(max(START_WAITS_S))
-        if machine.is_up:
-            machine.node.slow_down_disk(FLUSH_MS)
+    async def _lose_power_during_write(self, machines: Sequence[Machine]) -> None:
+        """Cut the power of these machines at one instant, while a write may be waiting for their disks."""
+        if not any(broker.is_up for broker in self._cluster.brokers):
+            await self._start_all()
+        for machine in machines:
+            if machine.is_up:
+                machine.node.slow_down_disk(self._rng.choice((0, FLUSH_MS)))
         self._writer.disconnect()
         writing = asyncio.create_task(self._writer.write(self._rng.choice(self._cluster.ledgers)), name="interrupted write")
         await asyncio.sleep(self._rng.randint(0, 2 * FLUSH_MS) / 1000)
-        self._pick(Event.POWER_LOSS, [machine])
-        await machine.crash(CrashKind.POWER)
+        for machine in machines:
+            self._pick(Event.POWER_LOSS, [machine])
+            if machine.is_up:
+                machine.node.die()
+        await asyncio.gather(*(machine.crash(CrashKind.POWER) for machine in machines))
         await writing
 
     async def _wipe_disk(self) -> None:
@@ -171,12 +175,14 @@ class Events:
         self._scene.count(Event.BLACKOUT.value)
         was_healthy = self._damaged is None and self._scene.lacking() is None
         victim = self._damage(Event.POWER_LOSS, self._cluster.brokers) if was_healthy else None
-        if victim is not None:
+        caches_writes = self._cluster.plan.caches_writes
+        if victim is not None and caches_writes:
             self._flush_enough(victim)
+        kind = CrashKind.PROCESS if victim is None and caches_writes else CrashKind.POWER
         for machine in machines:
             if machine.is_up:
                 machine.node.die()
-        await asyncio.gather(*(machine.crash(CrashKind.PROCESS if victim is None else CrashKind.POWER) for machine in machines))
+        await asyncio.gather(*(machine.crash(kind) for machine in machines))
         if victim is not None and self._rng.random() < 0.6:
             self._scene.count("blackout with a wiped disk")
             self._wipe(victim)
@@ -186,7 +192,7 @@ class Events:
     def _flush_enough(self, victim: Machine) -> None:
         """Let the kernel have written back at least one replica of each partition, on a broker other than `victim`.
 
-        Kafka does not flush before it acknowledges, so no broker can survive a power loss that takes a record from all of its replicas.
+        With `write.caching`, a power loss could otherwise take a record from all of its replicas.
         """
         others = [broker for broker in self._cluster.brokers if broker is not victim]
         unflushed = self._rng.choice(others)

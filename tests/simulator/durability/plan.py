@@ -48,6 +48,7 @@ OPTIONAL_WEIGHTS = (1, 2, 4)
 COMPACTION_WEIGHTS: Mapping[Event, float] = {Event.TRANSACTIONS: 2, Event.LONG_TRAFFIC: 4}
 
 STEADY_PAUSE_MS = 600
+WRITE_CACHING_RATIO = 0.2
 RETENTION_MS = "1500"
 # The topic configs that a run starts with, and that `Event.ALTER_TOPIC` switches between.
 POLICIES: tuple[Mapping[str, str], ...] = (
@@ -143,8 +144,8 @@ class DurabilityPlan:
     has_remote_store: bool
     policies: tuple[Mapping[str, str], ...]
     topics: tuple[TopicPlan, ...]
-    # Whether the topics have `flush.messages=1`. That lets a single node survive a power loss.
-    flushes_every_write: bool
+    # Whether the brokers have `write.caching`. A power loss then counts as a loss of data.
+    caches_writes: bool
     weights: Mapping[Event, float]
     # The longest pause of a producer that writes all the time. Without one, partitions are idle between `Event.WRITE`s.
     steady_pause_ms: int | None
@@ -169,9 +170,7 @@ def draw_plan(rng: random.Random) -> DurabilityPlan:
         if event not in weights and rng.random() < (theme.favoured_ratio if event in theme.favoured else theme.other_events_ratio):
             weights[event] = rng.choice(OPTIONAL_WEIGHTS)
     names = ("topic-1", "topic-2")[: rng.randint(1, 2)]
-    flushes_every_write = shape.brokers_count == 1 and has_remote_store and Event.POWER_LOSS in weights
-    if flushes_every_write:
-        first_policies = tuple({**policy, "flush.messages": "1"} for policy in first_policies)
+    caches_writes = shape.brokers_count > 1 and rng.random() < WRITE_CACHING_RATIO
     return DurabilityPlan(
         theme=theme,
         shape=shape,
@@ -179,9 +178,10 @@ def draw_plan(rng: random.Random) -> DurabilityPlan:
         has_remote_store=has_remote_store,
         policies=policies,
         topics=tuple(_draw_topic(name, rng.choice(first_policies), shape, theme, rng) for name in names),
-        flushes_every_write=flushes_every_write,
+        caches_writes=caches_writes,
         weights=weights,
         steady_pause_ms=STEADY_PAUSE_MS if rng.random() < theme.steady_writer_ratio else None,
+        settings={"write.caching": "true"} if caches_writes else {},
     )
 
 
@@ -206,7 +206,7 @@ def draw_compaction_plan(rng: random.Random) -> DurabilityPlan:
         has_remote_store=False,
         policies=POLICIES,
         topics=(topic,),
-        flushes_every_write=False,
+        caches_writes=False,
         weights=weights,
         steady_pause_ms=None,
         retires_keys=True,

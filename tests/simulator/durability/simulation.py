@@ -11,7 +11,7 @@ import asyncio
 from tests.simulator.durability.admin import Admin
 from tests.simulator.durability.cluster import Cluster
 from tests.simulator.durability.events import Events
-from tests.simulator.durability.plan import draw_compaction_plan, draw_plan
+from tests.simulator.durability.plan import DurabilityPlan, draw_compaction_plan, draw_plan
 from tests.simulator.durability.writer import Writer
 from tests.simulator.machine.trace import LINES_KEPT_DEFAULT
 from tests.simulator.machine.world import World
@@ -23,10 +23,12 @@ FIRST_START_S_MAX = 30
 RUN_S_MAX = 900
 
 
-def simulate_durability(seed: int, seconds: int, *, lines_max: int | None = LINES_KEPT_DEFAULT) -> Outcome:
+def simulate_durability(
+    seed: int, seconds: int, *, plan: DurabilityPlan | None = None, lines_max: int | None = LINES_KEPT_DEFAULT
+) -> Outcome:
     """Run one seed. The last `lines_max` lines of its trace are kept, or all for None."""
     world = World(seed, lines_max=lines_max)
-    cluster = Cluster(world, draw_plan(world.rng_for("plan")))
+    cluster = Cluster(world, plan or draw_plan(world.rng_for("plan")))
     return run_scenario(world, _run(cluster, seconds), cluster.scene)
 
 

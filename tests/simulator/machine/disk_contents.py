@@ -4,7 +4,7 @@ A file's bytes and a directory's names live twice, in the page cache and on the 
 agree. What has not been waited for may be on the platter, in whole or in part, or not: the seed decides that at the power cut.
 
     bytes    an appended tail is lost, kept, torn at any byte, or has its size without some of its sectors (zeros); a truncation has
-             happened or not
+             happened or not; each sector that was overwritten has its old or its new bytes
     names    of the changes of one directory none, all, the first few, or any survive; a rename is one change, so that a file is never
              lost by it and never has two names
 
@@ -26,7 +26,7 @@ SECTOR_BYTES = 512
 class StoredFile:
     """One file, under whatever name. The first `synced_size` bytes of `content` are durable, and behind them `durable_tail`."""
 
-    __slots__ = ("_abandoned", "_durable_tail", "_is_shared", "_synced_size", "content", "links", "modified_ms", "openers")
+    __slots__ = ("_abandoned", "_durable_tail", "_is_shared", "_overwritten", "_synced_size", "content", "links", "modified_ms", "openers")
 
     def __init__(self, modified_ms: int) -> None:
         self.content = bytearray()
@@ -37,6 +37,8 @@ class StoredFile:
         self._synced_size = 0
         # What the platter still has behind `synced_size` and the page cache has cut off.
         self._durable_tail = b""
+        # What the platter still has where the page cache was overwritten: positions and bytes, each within one sector, oldest first.
+        self._overwritten: tuple[tuple[int, bytes], ...] = ()
         # Ranges whose fsync has failed.
         self._abandoned: tuple[tuple[int, int], ...] = ()
         # A copy of the disk has the same bytes: whoever changes them first takes his own.
@@ -45,6 +47,16 @@ class StoredFile:
     def append(self, data: bytes | bytearray | memoryview) -> None:
         self._own()
         self.content += data
+
+    def write_at(self, data: bytes | memoryview, position: int) -> None:
+        assert position <= len(self.content)
+        self._own()
+        start, synced_end = position, min(position + len(data), self._synced_size)
+        while start < synced_end:
+            end = min(synced_end, (start // SECTOR_BYTES + 1) * SECTOR_BYTES)
+            self._overwritten += ((start, bytes(self.content[start:end])),)
+            start = end
+        self.content[position : position + len(data)] = data
 
     def truncate(self, size: int) -> None:
         self._own()
@@ -63,9 +75,11 @@ class StoredFile:
     def sync(self) -> None:
         self._synced_size = len(self.content)
         self._durable_tail = b""
+        self._overwritten = ()
 
     def abandon_unsynced(self) -> None:
         """An fsync has failed."""
+        self._abandoned += tuple((start, start + len(old)) for start, old in self._overwritten)
         if self._synced_size < len(self.content):
             self._abandoned += ((self._synced_size, len(self.content)),)
 
@@ -76,18 +90,23 @@ class StoredFile:
         made._is_shared = self._is_shared = True
         made._synced_size = self._synced_size
         made._durable_tail = self._durable_tail
+        made._overwritten = self._overwritten
         made._abandoned = self._abandoned
         return made
 
     def after_power_cut(self, rng: random.Random) -> StoredFile:
         """The file as it is found, everything in it durable."""
-        if self._synced_size == len(self.content) and not self._durable_tail and not self._abandoned:
+        if self._synced_size == len(self.content) and not self._durable_tail and not self._overwritten and not self._abandoned:
             return self.copy()
         found = StoredFile(self.modified_ms)
         if self._durable_tail and rng.random() < 0.5:
             found.content = self.content[: self._synced_size] + self._durable_tail
         else:
             found.content = self._with_some_of_the_tail(rng)
+        lost_ratio = rng.choice((0, 0.5, 1)) if self._overwritten else 0
+        for start, old in reversed(self._overwritten):
+            if rng.random() < lost_ratio:
+                found.content[start : start + len(old)] = old
         for start, end in self._abandoned:
             if rng.random() < 0.75:
                 end = min(end, len(found.content))

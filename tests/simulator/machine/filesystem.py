@@ -100,6 +100,24 @@ class SimulatedFile:
     def fsync(self) -> None:
         self._mount.sync(self._path, self._stored)
 
+    def write_at(self, data: bytes, position: int) -> None:
+        """Overwriting needs no disk space."""
+        stored = self._stored
+        inside = data[: len(stored.content) - position]
+        if inside:
+            error, written = self._mount.begin_write(Operation.WRITE, self._path, len(inside))
+            stored.write_at(inside[:written], position)
+            if error is not None:
+                try:
+                    raise error
+                finally:
+                    del error
+        if len(inside) < len(data):
+            self.append(data[len(inside) :])
+
+    def sync_data(self) -> None:
+        self.fsync()
+
     def _write(self, operation: Operation, data: bytes | bytearray | memoryview) -> None:
         mount, stored = self._mount, self._stored
         volume = mount.volume
@@ -165,6 +183,9 @@ class SimulatedFileSystem:
             return SimulatedFile(self, path, self._create(path))
         self.begin(Operation.OPEN, path)
         return SimulatedFile(self, path, _as_file(stored, path))
+
+    def open_in_place(self, path: str) -> SimulatedFile:
+        return self.open(path, create=True)
 
     def exists(self, path: str) -> bool:
         self.begin(Operation.LOOK, path)

@@ -80,6 +80,8 @@ class StandbyPlan:
     power_loss_ratio: float = 0.3
     # The last primary loses power while it is followed, if it is a single node.
     ends_with_power_loss: bool = False
+    # Only with `write.caching` can a power loss take committed records.
+    caches_writes: bool = True
     settings: dict[str, str] = field(default_factory=dict)
 
 
@@ -105,7 +107,8 @@ def drawn_plan(seed: int, seconds: int) -> StandbyPlan:
         has_second_standby=rng.random() < 0.25,
         incidents=tuple(_drawn_incident(rng, sizes[index % 2], is_secured=is_secured) for index in range(switches_count)),
         restored_era=rng.randint(1, switches_count) if is_restored else 0,
-        ends_with_power_loss=rng.random() < 0.25,
+        ends_with_power_loss=(ends_with_power_loss := rng.random() < 0.25),
+        caches_writes=ends_with_power_loss or rng.random() < 0.5,
     )
 
 
@@ -130,6 +133,7 @@ class _Run:
         self._rng = world.rng_for("operator")
         self.counts: Counter[str] = Counter()
         common = plan.settings | ({"odradek.log.dir.reserve.bytes": str(RESERVE_BYTES)} if Incident.FULL_DISK in plan.incidents else {})
+        common |= {"write.caching": str(plan.caches_writes).lower()}
         region = partial(Region, world, is_secured=plan.is_secured)
         self._primary = region("east", plan.sizes[0], common | {"log.retention.hours": "720"}, is_tiered=plan.tiered[0])
         following = common | {"odradek.standby.of": self._primary.link_servers}

@@ -26,6 +26,7 @@ SMALL_SEGMENT_BYTES: Final = 9_000
 def _unflushed_topics(segment_bytes: int) -> Iterator[None]:
     """Topics whose records nobody flushes. What is in them has to survive a crash of the process all the same."""
     choices = {"flush.messages": (NEVER,), "flush.ms": (NEVER,), "segment.ms": (NEVER,), "internal.segment.bytes": (str(segment_bytes),)}
+    choices["write.caching"] = ("true",)
     with (
         patch.dict(administrator.CHOICES, choices),
         patch.object(producers, "FILLING_SIZES", (RECORD_BYTES,)),

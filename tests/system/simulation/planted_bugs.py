@@ -6,22 +6,21 @@ code of the node knows of them. What each says of itself is the mistake that a p
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from unittest.mock import patch
 
-from odradek.base.errors import StorageFailure
 from odradek.base.identifiers import TopicPartition
-from odradek.broker.logs.group_commit import GroupCommit
-from odradek.broker.replicas.partition import Partition
 from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.records.header import HEADER_SIZE, batch_size_at, computed_crc, is_crc_right
 from odradek.storage.directories.checkpoints import Checkpoint, offsets_for
 from odradek.storage.directories.log_directories import LogDirectories
 from odradek.storage.files.filesystem import File
+from odradek.storage.journal.journal_file import JournalFile
 from odradek.storage.log.flush_work import FlushWork
 from odradek.storage.log.leader_epochs import LeaderEpochs
 from odradek.storage.log.log import Log
+from odradek.storage.log.tail import LogTail
 from odradek.storage.producers.snapshot import encode_snapshot
 from odradek.storage.producers.states import ProducerStates
 from odradek.storage.recovery import closed_logs, found_logs, topic_identity
@@ -170,7 +169,7 @@ def responses_leave_before_the_write() -> Iterator[None]:
 
 @contextmanager
 def flush_forgets_the_batches() -> Iterator[None]:
-    """`flush.messages` waits for names, epochs and snapshots, and not for the records."""
+    """A flush waits for names, epochs and snapshots, and not for the records."""
     sync = FlushWork._sync
 
     def sync_the_rest(work: FlushWork) -> None:
@@ -181,17 +180,15 @@ def flush_forgets_the_batches() -> Iterator[None]:
 
 
 @contextmanager
-def responses_leave_before_the_flush() -> Iterator[None]:
-    """`flush.messages` starts a flush and does not wait for it."""
-    commit = GroupCommit.commit
+def leaders_respond_before_the_sync() -> Iterator[None]:
+    """A round runs, and nothing waits for it."""
+    with patch.object(LogTail, "promised_end", lambda tail: tail.log_end_offset):
+        yield
 
-    def commit_and_respond(
-        group: GroupCommit, partitions: list[Partition], done: Callable[[Mapping[Partition, StorageFailure]], None]
-    ) -> None:
-        commit(group, partitions, lambda errors: None)
-        done({})
 
-    with patch.object(GroupCommit, "commit", commit_and_respond):
+@contextmanager
+def journals_are_not_synced() -> Iterator[None]:
+    with patch.object(JournalFile, "sync", lambda file: None):
         yield
 
 
@@ -240,7 +237,8 @@ PLANTED_BUGS = (
     producer_snapshots_are_not_written,
     responses_leave_before_the_write,
     flush_forgets_the_batches,
-    responses_leave_before_the_flush,
+    leaders_respond_before_the_sync,
+    journals_are_not_synced,
     log_starts_are_not_checkpointed,
     directories_are_not_flushed,
     deleted_topics_leave_their_logs,

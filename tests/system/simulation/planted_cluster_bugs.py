@@ -17,9 +17,12 @@ from odradek.metadata.partition_registration import PartitionRegistration
 from odradek.raft.election_state import ElectionState
 from odradek.raft.quorum_state_file import QuorumStateFile
 from odradek.replication.in_sync import InSyncReplicas, Proposal
+from odradek.storage.log.tail import LogTail
 from tests.simulator.cluster_faults import ClusterFaultBudget, ClusterFaultKind
 from tests.simulator.cluster_moments import BUDGET, MOMENTS_DEFAULT, SETTINGS, simulate_cluster_moments
 from tests.simulator.cluster_simulation import ClusterPlan, simulate_cluster
+from tests.simulator.durability.plan import DurabilityPlan, Event, Shape, Theme, TopicPlan
+from tests.simulator.durability.simulation import simulate_durability
 from tests.simulator.fault_schedule import FaultKind
 from tests.simulator.record_simulation import Outcome
 from tests.system.simulation.planted_moments import Plant, Scenario
@@ -35,6 +38,30 @@ SECONDS = 8
 def of_succeeded_leaders(seed: int) -> Outcome:
     """Leaders are cut off for longer than their sessions last, and go on believing that they lead."""
     return simulate_cluster(seed, ClusterPlan(seconds=SECONDS, budget=SUCCEEDED, settings={"broker.session.timeout.ms": "1500"}))
+
+
+def of_power_losses_with_write_caching(seed: int) -> Outcome:
+    """One replica at a time loses what it has not flushed, so the cluster still has every record."""
+    budget = replace(DEAD, waits_for_copies=True)
+    return simulate_cluster(seed, ClusterPlan(seconds=SECONDS, budget=budget, settings={"write.caching": "true"}))
+
+
+def of_blackouts_with_a_lost_disk(seed: int) -> Outcome:
+    """Only the followers have what a leader acknowledged just before all nodes lost power, and it lost its disk."""
+    weights = {Event.SLOW_DISK: 3, Event.BLACKOUT: 2, Event.RECOVER: 2}
+    topic = TopicPlan(name="topic-1", partitions_count=2, configs={"min.insync.replicas": "2"}, allows_unclean=False)
+    plan = DurabilityPlan(
+        theme=Theme(name="blackouts"),
+        shape=Shape(3, has_dedicated_controller=True),
+        has_two_log_directories=False,
+        has_remote_store=False,
+        policies=(),
+        topics=(topic,),
+        caches_writes=False,
+        weights=weights,
+        steady_pause_ms=5,
+    )
+    return simulate_durability(seed, SECONDS, plan=plan)
 
 
 def of_dead_leaders(seed: int) -> Outcome:
@@ -179,6 +206,13 @@ def replicas_keep_the_holes_of_power_cuts() -> Iterator[None]:
 
 
 @contextmanager
+def followers_fetch_before_the_sync() -> Iterator[None]:
+    """A follower's fetch acknowledges records that a power loss can still take from it."""
+    with patch.object(LogTail, "is_sync_pending", lambda tail: False):
+        yield
+
+
+@contextmanager
 def votes_are_not_waited_for() -> Iterator[None]:
     """Epoch and vote are written, and the disk takes its time: a power cut takes them back when others have counted on them."""
 
@@ -199,6 +233,7 @@ PLANTED_CLUSTER_BUGS: Mapping[Plant, Scenario] = {
     new_leaders_have_forgotten_the_producers: of_dead_leaders,
     leaders_do_not_say_where_logs_part: of_succeeded_leaders,
     new_leaders_do_not_open_their_epoch: of_succeeded_leaders,
-    replicas_keep_the_holes_of_power_cuts: of_dead_leaders,
+    replicas_keep_the_holes_of_power_cuts: of_power_losses_with_write_caching,
+    followers_fetch_before_the_sync: of_blackouts_with_a_lost_disk,
     votes_are_not_waited_for: of_dead_leaders,
 }

@@ -12,6 +12,7 @@ from unittest.mock import patch
 from odradek.base.error_codes import ErrorCode
 from odradek.broker.coordinators.decided_queue import DecidedQueue
 from odradek.broker.coordinators.loading import GatheredRecords
+from odradek.broker.coordinators.shard_runner import ShardRunner
 from odradek.broker.transactions.markers import TransactionMarkers
 from odradek.coordinator.group.consumer import reconciliation as consumer_reconciliation
 from odradek.coordinator.group.consumer.member import ConsumerMember
@@ -174,7 +175,20 @@ def late_transactions_are_left_open() -> Iterator[None]:
         yield
 
 
+@contextmanager
+def coordinators_respond_before_the_sync() -> Iterator[None]:
+    """Offset commits and transactions count once they are written."""
+
+    def release(runner: ShardRunner) -> bool:
+        runner._decided.release(runner.partition.log.log_end_offset)
+        return not runner._decided
+
+    with patch.object(ShardRunner, "release", release):
+        yield
+
+
 PLANTED_COORDINATOR_BUGS = (
+    coordinators_respond_before_the_sync,
     responses_of_coordinators_leave_before_the_write,
     transactions_are_complete_before_their_markers_are_written,
     only_one_partition_gets_the_marker,

@@ -16,7 +16,9 @@ SEEDS_MAX = 16
 # Those that show soonest, each by another promise that is broken.
 SAMPLE = (
     "torn_tail_is_not_cut",
-    "flush_forgets_the_batches",
+    "leaders_respond_before_the_sync",
+    "followers_fetch_before_the_sync",
+    "coordinators_respond_before_the_sync",
     "fenced_producers_are_believed",
     "members_get_partitions_before_they_are_released",
     "offsets_of_aborted_transactions_are_committed",

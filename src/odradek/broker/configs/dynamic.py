@@ -23,7 +23,7 @@ from odradek.config.resource_type import CLUSTER_DEFAULT, ResourceType
 from odradek.config.setting import Effect, Setting
 from odradek.config.settings import Settings
 from odradek.config.topic.log_configuration import LogConfiguration
-from odradek.config.topic.settings import FLUSH_MESSAGES
+from odradek.config.topic.settings import WRITE_CACHING
 from odradek.config.topic.table import TOPIC_SETTINGS, topic_log_configuration
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import MetadataImage
@@ -115,7 +115,7 @@ class DynamicConfiguration:
         overrides = image.configs.of_topic(topic)
         if topic == REMOTE_LOG_METADATA_TOPIC:
             # Local retention deletes a segment once its copy is recorded here, so that record must survive a power loss.
-            overrides = {FLUSH_MESSAGES.name: "1", **overrides}
+            overrides = {WRITE_CACHING.name: "false", **overrides}
         try:
             return topic_log_configuration(overrides, self._current)
         except SettingError as error:

@@ -15,14 +15,13 @@ from concurrent.futures import Executor
 
 from odradek.storage.directories.log_directories import LogDirectories
 from odradek.storage.directories.log_directory import LogDirectory
+from odradek.storage.journal.log_flushes import SYNCED_TOGETHER_MIN
 from odradek.storage.log.log import Log
 
 # The journal commits concurrent flushes together, so eight take little longer than the 1 to 10 ms of one.
 THREADS_PER_DIRECTORY_MIN = 8
 # The number of logs that a thread closes per task.
 LOGS_PER_PORTION = 16
-# Syncing a file system also waits for the writes of other programs, so it is used only where it saves several hundred fsyncs.
-SYNCED_TOGETHER_MIN = 100
 
 Portion = tuple[LogDirectory, Sequence[Log]]
 

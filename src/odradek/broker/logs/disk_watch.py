@@ -19,7 +19,7 @@ from odradek.storage.files.disk_health import STALL_S, DiskHealth
 log = logging.getLogger(__name__)
 
 CHECK_S: Final = 1.0
-# One slow write can be a busy CPU. A disk is reported after this many in a row, or after a stall of this many seconds.
+# One slow write or sync can be a busy CPU. A disk is reported after this many in a row, or after a stall of this many seconds.
 REPORTED_WRITES: Final = 3
 REPORTED_STALL_S: Final = 3.0
 
@@ -66,12 +66,11 @@ class DiskWatch:
         self._stalled_s[path] = min(disk.check(), self._stalled_s.get(path, 0.0) + CHECK_S)
         self._unresponsive_s[path] = self._unresponsive_s.get(path, 0.0) + CHECK_S if disk.is_stalled else 0.0
         stalled_s = max(self._stalled_s[path], min(self._unresponsive_s[path], disk.blocked_s))
-        if path not in self.slow_paths and (disk.slow_streak >= REPORTED_WRITES or stalled_s >= REPORTED_STALL_S):
+        slow_count = max(disk.slow_streak, disk.slow_sync_streak)
+        if path not in self.slow_paths and (slow_count >= REPORTED_WRITES or stalled_s >= REPORTED_STALL_S):
             self.slow_paths.add(path)
-            log.warning(
-                "log directory is slow", extra={"directory": path, "slow_writes": disk.slow_streak, "stalled_ms": int(stalled_s * 1000)}
-            )
-        elif path in self.slow_paths and not disk.is_slow:
+            log.warning("log directory is slow", extra={"directory": path, "slow_writes": slow_count, "stalled_ms": int(stalled_s * 1000)})
+        elif path in self.slow_paths and not disk.is_slow and disk.slow_sync_streak == 0:
             self.slow_paths.remove(path)
             log.info("log directory is no longer slow", extra={"directory": path})
         if disk.is_isolated and self._timeout_s > 0 and stalled_s >= max(self._timeout_s, STALL_S) and self._has_alternative():

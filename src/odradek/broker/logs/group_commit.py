@@ -1,141 +1,157 @@
-"""Group commit: concurrent flush requests share one round of fsyncs.
+"""Group commit: runs the rounds of each log directory's journal, and completes the requests that waited for them (`storage.journal`).
 
-`flush.messages` requires records to be durable before they are acknowledged or read. An fsync takes milliseconds regardless of the amount
-of data, so only one round runs at a time. Requests accumulate during a round, and the next round serves them all with one fsync per file.
-Each log directory is a separate disk with its own rounds, so a slow one does not delay the others.
+A round starts at the end of the turn that wrote to a log, unless the directory's previous round is still running. So a lone request waits
+for no timer, and the requests that arrive during a round share the next one. Each directory has its own thread, so a slow disk delays no
+other.
 
-The caller decides which responses to send afterwards, and the log decides what a flush covers (`Log.begin_flush`).
+mypyc compiles this module.
 """
 
 from __future__ import annotations
 
 import asyncio
-import logging
-from collections.abc import Callable, Iterable
-from concurrent.futures import Executor
+from collections.abc import Callable
+from typing import Final, final
 
-from odradek.base.errors import StorageFailure
-from odradek.broker.replicas.partition import Partition
-from odradek.storage.log.flush_work import FlushWork
+from odradek.broker.replicas.registry import PartitionRegistry
+from odradek.broker.requests.purgatory import Purgatory
+from odradek.net.turn import Turn
+from odradek.net.workers import WorkerPool, Workers
+from odradek.storage.directories.log_directories import LogDirectories
+from odradek.storage.files.disk_threads import DiskThread
+from odradek.storage.journal.journal import Journal
+from odradek.storage.journal.round import Round
 
-log = logging.getLogger(__name__)
-
-# In a round, only this many logs keep their files open. The files of the others are opened one at a time.
-LOGS_WITH_OPEN_FILES_MAX = 16
-
-Outcome = dict[Partition, StorageFailure]
-
-
-class _FlushRequest:
-    """A request to flush some partitions. `rounds_left` is the number of disks that have not finished."""
-
-    __slots__ = ("done", "errors", "rounds_left")
-
-    def __init__(self, rounds_left: int, done: Callable[[Outcome], None]) -> None:
-        self.rounds_left = rounds_left
-        self.errors: Outcome = {}
-        self.done = done
+# The pause after a second round in a row has lacked disk space or file descriptors.
+RETRY_S: Final = 0.1
+START_POLL_S: Final = 0.005
 
 
-class _Round:
-    """The next round of one disk: the partitions to flush and the requests waiting for them."""
+@final
+class DiskRounds:
+    """The rounds of one journal. `on_ended` receives each round after its logs' durable end offsets have moved."""
 
-    __slots__ = ("partitions", "requests")
-
-    def __init__(self) -> None:
-        self.partitions: dict[Partition, None] = {}
-        self.requests: list[_FlushRequest] = []
-
-
-class GroupCommit:
-    """The rounds of one node's disks."""
-
-    __slots__ = ("_loop", "_next", "_pool")
-
-    def __init__(self, loop: asyncio.AbstractEventLoop, pool: Executor) -> None:
-        self._loop = loop
+    def __init__(self, journal: Journal, logs: LogDirectories, pool: WorkerPool, turn: Turn, on_ended: Callable[[Round], None]) -> None:
+        self.journal = journal
+        self._logs = logs
         self._pool = pool
-        # The round that is accumulating, by log directory. A directory has an entry only while a round is in progress.
-        self._next: dict[str, _Round] = {}
+        self._turn = turn
+        self._on_ended = on_ended
+        self._round: Round | None = None
+        self._started_s = 0.0
+        self.has_ended_round = False
+        self._has_failed = False
+        self._is_paused = False
+        self._is_stopped = False
+        # Called after each round.
+        self.on_growth: Callable[[], None] | None = None
 
-    def commit(self, partitions: Iterable[Partition], done: Callable[[Outcome], None]) -> None:
-        """Flush the current content of these logs, then call `done` asynchronously with the partitions that failed."""
-        by_disk: dict[str, list[Partition]] = {}
-        for partition in partitions:
-            by_disk.setdefault(partition.log.directory.rpartition("/")[0], []).append(partition)
-        request = _FlushRequest(len(by_disk), done)
-        for disk, there in by_disk.items():
-            is_idle = disk not in self._next
-            following = self._next.setdefault(disk, _Round())
-            following.partitions.update(dict.fromkeys(there))
-            following.requests.append(request)
-            if is_idle:
-                self._begin(disk)
+    @property
+    def is_running(self) -> bool:
+        return self._round is not None
 
-    def _begin(self, disk: str) -> None:
-        """Start the accumulated round."""
-        beginning = self._next[disk]
-        self._next[disk] = _Round()
-        works: list[tuple[Partition, FlushWork]] = []
-        errors: Outcome = {}
-        for partition in beginning.partitions:
-            try:
-                work = partition.log.begin_flush(holds_files=len(works) < LOGS_WITH_OPEN_FILES_MAX)
-            except StorageFailure as error:
-                errors[partition] = error
-                continue
-            except Exception as error:
-                # This is a bug, but it must not block this disk's rounds.
-                log.exception("flush could not start", extra={"partition": str(partition.topic_partition)})
-                errors[partition] = StorageFailure(f"the flush of {partition.topic_partition} could not start: {error!r}")
-                continue
-            if work is not None:
-                works.append((partition, work))
-        future = self._loop.run_in_executor(self._pool, _sync_all, works)
-        future.add_done_callback(lambda finished: self._end(disk, beginning, works, errors, finished))
-
-    def _end(
-        self, disk: str, ended: _Round, works: list[tuple[Partition, FlushWork]], errors: Outcome, finished: asyncio.Future[Outcome]
-    ) -> None:
-        if finished.cancelled():
+    def begin_if_due(self) -> None:
+        if not self.journal.is_round_due or self._is_paused or self._is_stopped:
             return
-        errors.update(finished.result())
-        for partition, work in works:
-            error = errors.get(partition)
-            if error is None:
-                partition.log.end_flush(work)
-            else:
-                partition.log.flush_failed(error)
-                log.error("flush failed", extra={"partition": str(partition.topic_partition), "reason": str(error)})
-        # Start the next round before calling the callbacks, so that they cannot prevent it.
-        if self._next[disk].requests:
-            self._begin(disk)
-        else:
-            del self._next[disk]
-        for request in ended.requests:
-            request.errors.update(errors)
-            request.rounds_left -= 1
-            if request.rounds_left == 0:
-                try:
-                    request.done(request.errors)
-                except Exception:
-                    log.exception("post-flush callback failed")
+        begun = self._round = self.journal.begin_round()
+        health = self.journal.directory.health
+        if health is not None:
+            self._started_s = health.pending[self] = health.now_s()
+        self._pool.submit(begun.run, self._end)
+
+    def stop(self) -> None:
+        """Ignore the round in progress, because other threads are about to close the logs."""
+        self._is_stopped = True
+
+    def _end(self, error: BaseException | None) -> None:
+        ended, self._round = self._round, None
+        assert ended is not None
+        if self._is_stopped:
+            return
+        health = self.journal.directory.health
+        if health is not None:
+            del health.pending[self]
+            duration_s = health.note_sync(self._started_s)
+            if ended.file is not None:
+                self._logs.on_flushed(int(duration_s * 1000))
+        if error is not None:
+            # After an unforeseen error, the state on the disk is unknown.
+            ended.fail(OSError(f"a round of the journal failed with {error!r}"), is_disk_failed=True)
+        has_failed = not self.journal.end_round(ended)
+        if has_failed and self._has_failed:
+            self._is_paused = True
+            asyncio.get_running_loop().call_later(RETRY_S, self._resume)
+        self._has_failed = has_failed
+        self.has_ended_round = True
+        self._turn.request_end()
+        self._on_ended(ended)
+        on_growth = self.on_growth
+        if on_growth is not None:
+            on_growth()
+
+    def _resume(self) -> None:
+        self._is_paused = False
+        self._turn.request_end()
 
 
-def _sync_all(works: list[tuple[Partition, FlushWork]]) -> Outcome:
-    """Run the fsyncs in a pool thread, and return the errors by partition."""
-    errors: Outcome = {}
-    for partition, work in works:
-        # Producers wait for an fsync that `flush.messages` requires, so it counts towards a stall.
-        disk = partition.log.location.disk.health if partition.log.is_flush_due else None
-        if disk is not None:
-            disk.pending[partition] = disk.now_s()
+@final
+class GroupCommit:
+    """The rounds of one node's log directories."""
+
+    def __init__(self, turn: Turn, purgatory: Purgatory, workers: Workers) -> None:
+        self._turn = turn
+        self._purgatory = purgatory
+        self._workers = workers
+        self._partitions: PartitionRegistry | None = None
+        self._after_round: list[Callable[[], None]] = []
+        self.disks: list[DiskRounds] = []
+
+    def drive(self, logs: LogDirectories, partitions: PartitionRegistry) -> None:
+        """Make the logs that are opened from now on wait for their journals. Rounds run after `start`."""
+        self._partitions = partitions
+        for number, journal in enumerate(logs.journals.values()):
+            pool = self._workers.add_pool(f"journal-{number}", 1)
+            pool.thread_type = DiskThread
+            health = journal.directory.health
+            if pool.executor is not None and health is not None:
+                pool.executor = health.write_threads
+            journal.backlog.on_waiting = self._turn.request_end
+            self.disks.append(DiskRounds(journal, logs, pool, self._turn, self._complete))
+
+    async def start(self) -> None:
+        """Start the rounds, and wait for the first of each directory, which syncs what recovery has found."""
+        self._turn.after_hooks = self.begin_rounds
+        self.begin_rounds()
+        running = [disk for disk in self.disks if disk.is_running]
+        while running := [disk for disk in running if not disk.has_ended_round and disk.journal.directory.is_online]:
+            await asyncio.sleep(START_POLL_S)
+
+    def stop(self) -> None:
+        for disk in self.disks:
+            disk.stop()
+
+    def begin_rounds(self) -> None:
+        for disk in self.disks:
+            disk.begin_if_due()
+
+    def after_round(self, then: Callable[[], None]) -> None:
+        """Call `then` once, after the next round of any directory."""
+        self._after_round.append(then)
+
+    def _complete(self, ended: Round) -> None:
+        partitions = self._partitions
+        assert partitions is not None
+        # One response can then cover all the partitions that the round has made durable.
+        self._purgatory.defer()
         try:
-            work.run()
-        except StorageFailure as error:
-            errors[partition] = error
-        except Exception as error:  # after any error, the state on disk is unknown
-            errors[partition] = StorageFailure(f"the flush of {partition.topic_partition} failed: {error!r}")
-        if disk is not None:
-            disk.pending.pop(partition, None)
-    return errors
+            for backlog in ended.logs:
+                held = backlog.log
+                partition = partitions.get(held.topic_partition.topic, held.topic_partition.partition)
+                if partition is not None and partition.log is held:
+                    partition.after_sync()
+        finally:
+            self._purgatory.resume()
+        if self._after_round:
+            waiting, self._after_round = self._after_round, []
+            for then in waiting:
+                then()

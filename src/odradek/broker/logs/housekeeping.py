@@ -34,7 +34,7 @@ from odradek.config.topic.log_configuration import LONG_MAX
 from odradek.storage.directories.checkpoints import Checkpoint
 from odradek.storage.directories.log_directories import LogDirectories
 from odradek.storage.errors import NoRoom
-from odradek.storage.log.flush_work import FlushWork
+from odradek.storage.log.flush_work import FlushWork, run_all
 from odradek.storage.log.log import Log
 from odradek.storage.log.owner import Lease, Work
 from odradek.storage.log.retention import (
@@ -88,6 +88,8 @@ class LogHousekeeping:
         self._clock = clock
         self._pool = pool
         self._removal: asyncio.Future[list[tuple[str, bool, OSError]]] | None = None
+        # These receive the path of each deleted file or log directory that is about to be removed.
+        self.removal_listeners: list[Callable[[str], None]] = []
         self._last_retention_ms: int | None = None
         # Logs that were being cleaned when retention was due. Their leases keep the next cleaning from starting first.
         self._awaiting_retention: dict[Log, Lease] = {}
@@ -298,7 +300,7 @@ class LogHousekeeping:
 
     async def _wait_for_all(self, works: list[tuple[Log, FlushWork]]) -> set[Log]:
         """Run the works in one thread. Returns the logs whose work failed."""
-        failed = await asyncio.get_running_loop().run_in_executor(self._pool, _run_all, [work for _, work in works])
+        failed = await asyncio.get_running_loop().run_in_executor(self._pool, run_all, [work for _, work in works])
         for held, work in works:
             error = failed.get(work)
             if error is not None:
@@ -351,6 +353,9 @@ class LogHousekeeping:
         if self._removal is not None:
             return
         due = self._logs.deletions.take_due(self._clock.monotonic_ms())
+        for path, _ in due:
+            for listener in self.removal_listeners:
+                listener(path)
         if due:
             self._removal = asyncio.get_running_loop().run_in_executor(self._pool, self._remove_all, due)
             self._removal.add_done_callback(self._on_removed)
@@ -414,14 +419,3 @@ def _report_dropped(held: Log, count: int, reason: Reason) -> None:
             "reason": reason.value,
         },
     )
-
-
-def _run_all(works: list[FlushWork]) -> dict[FlushWork, StorageFailure]:
-    """Run the flushes in a pool thread, and return the failures."""
-    failed: dict[FlushWork, StorageFailure] = {}
-    for work in works:
-        try:
-            work.run()
-        except StorageFailure as error:
-            failed[work] = error
-    return failed

@@ -5,12 +5,15 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from typing import Final
 
-from odradek.base.prometheus import COUNTER, Family, Metric, escaped
+from odradek.base.prometheus import COUNTER, HISTOGRAM, Family, Metric, escaped
 from odradek.storage.directories.directory_set import DirectorySet
 
 SLOW: Final = Metric("odradek_log_directory_slow", ("directory",), "1 while the directory's disk is slow or has stalled, otherwise 0.")
 SLOW_WRITES: Final = Metric(
     "odradek_log_directory_slow_write_seconds_total", ("directory",), "Time spent in writes that took at least 100 ms.", COUNTER
+)
+SYNC_TIMES: Final = Metric(
+    "odradek_log_directory_sync_seconds", ("directory",), "How long the syncs take that acknowledgements wait for.", HISTOGRAM
 )
 SIZE: Final = Metric("odradek_log_directory_size_bytes", ("directory",), "The size of the directory's file system.")
 USABLE: Final = Metric("odradek_log_directory_usable_bytes", ("directory",), "Its free space, including the reserve.")
@@ -49,3 +52,4 @@ def disk_families(directories: DirectorySet, slow_paths: Collection[str]) -> Ite
     disks = [directory.health for directory in directories if directory.health is not None]
     yield SLOW, [((escaped(disk.path),), int(disk.path in slow_paths)) for disk in disks]
     yield SLOW_WRITES, [((escaped(disk.path),), disk.slow_total_s) for disk in disks]
+    yield SYNC_TIMES, [sample for disk in disks for sample in disk.sync_times.samples((escaped(disk.path),))]

@@ -5,7 +5,7 @@ visible in the turn that learns of the write. A segment cannot roll until it is 
 (`would_wait`) instead of blocking the event loop.
 
 Anything that depends on appended records is checked after the writes of its turn, and proceeds if the records are safe. Otherwise it waits
-in the purgatory for a shared fsync (`group_commit`), for replication, or for the loss of leadership. Produce responses do this as a
+in the purgatory for a sync (`group_commit`), for replication, or for the loss of leadership. Produce responses do this as a
 `QueuedResponse`; coordinators and the transaction marker writer register a callback with `add_follower`.
 
 A write can also fail in the middle of a turn, when a segment rolls. Batches that reached the log earlier are acknowledged. The log then
@@ -23,7 +23,6 @@ from mypy_extensions import i64
 
 from odradek.base.clock import Clock, monotonic_ms_of
 from odradek.base.errors import StorageFailure
-from odradek.broker.logs.group_commit import GroupCommit, Outcome
 from odradek.broker.produce.queued_response import DISK_WAIT_MS, leave_or_wait
 from odradek.broker.produce.request import ProduceFrame
 from odradek.broker.replicas.large_writes import LargeWrite, LargeWrites
@@ -47,7 +46,6 @@ class AppendTurn:
         "_clock",
         "_dirty",
         "_followers",
-        "_group_commit",
         "_is_look_due",
         "_large_writes",
         "_purgatory",
@@ -57,14 +55,11 @@ class AppendTurn:
         "_under_way",
     )
 
-    def __init__(
-        self, turn: Turn, purgatory: Purgatory, clock: Clock, group_commit: GroupCommit, large_writes: LargeWrites | None = None
-    ) -> None:
+    def __init__(self, turn: Turn, purgatory: Purgatory, clock: Clock, large_writes: LargeWrites | None = None) -> None:
         """Without `large_writes`, every write runs on the event loop."""
         self._turn = turn
         self._purgatory = purgatory
         self._clock = clock
-        self._group_commit = group_commit
         self._large_writes = large_writes
         # Background writes, kept until a turn observes their completion.
         self._under_way: dict[Partition, LargeWrite] = {}
@@ -157,9 +152,8 @@ class AppendTurn:
     def _follow_up(self) -> None:
         """Run the post-write callbacks, and write what they stage.
 
-        Ending a transaction takes three dependent writes: the prepare record, the markers and the complete record. The last two follow the
-        response in the same turn (`after_responses`). In separate turns, the producer's next transaction would find the previous one still
-        completing, get CONCURRENT_TRANSACTIONS, and back off.
+        Ending a transaction takes three dependent writes: the prepare record, the markers and the complete record. Unless they wait for a
+        sync or for replication, the last two follow the response in the same turn (`after_responses`).
         """
         is_over = False
         while not is_over:
@@ -190,8 +184,6 @@ class AppendTurn:
         responses, self._responses = self._responses, []
         # Whether a response may have to change or to wait.
         is_waiting = False
-        # A dict keeps the append order, unlike a set, so the waits of a turn complete in a deterministic order.
-        to_flush: dict[Partition, None] = {}
         due = list(dirty)
         self._purgatory.defer()
         try:
@@ -202,14 +194,10 @@ class AppendTurn:
                         continue
                 if partition.high_watermark < partition.log.staged_end_offset:
                     is_waiting = True
-                if partition.log.is_flush_due:
-                    to_flush[partition] = None
         finally:
             self._purgatory.resume()
-        if is_waiting or to_flush:
+        if is_waiting:
             leave_or_wait(responses, self._purgatory, monotonic_ms_of(self._clock))
-        if to_flush:
-            self._group_commit.commit(to_flush, _flushed(list(to_flush)))
 
     def _write(self, partition: Partition, due: list[Partition]) -> bool:
         """Write the staged batches of one log and make them visible. Returns False if any batch of this turn could not be written.
@@ -307,19 +295,3 @@ def _write_timed(written: Log) -> bool:
     if disk.now_s() - started_s >= SLOW_WRITE_S:
         disk.note_write(started_s)
     return True
-
-
-def _flushed(partitions: list[Partition]) -> Callable[[Outcome], None]:
-    """Return the callback for a completed fsync. `timed_flush` retries the logs that could not be flushed."""
-
-    def done(failures: Outcome) -> None:
-        for partition in partitions:
-            try:
-                if partition in failures and not partition.log.is_offline:
-                    partition.flush_refused()
-                else:
-                    partition.after_flush()
-            except Exception:
-                log.exception("waiting requests could not be completed", extra={"partition": str(partition.topic_partition)})
-
-    return done

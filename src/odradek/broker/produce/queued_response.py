@@ -6,7 +6,7 @@ each batch has failed or is:
 
 - written (a failure is KAFKA_STORAGE_ERROR). Records that a thread has yet to write occupy memory, so they count towards the connection's
   outgoing bytes; above a limit, the connection is not read (`net.frame_connection`);
-- flushed, if the topic requires an fsync before a record is acknowledged (`flush.messages`);
+- synced, unless the topic has `write.caching`;
 - replicated to the ISR, for `acks=all` (`DelayedProduce.scala`).
 
 mypyc compiles this module.
@@ -14,7 +14,7 @@ mypyc compiles this module.
 
 from __future__ import annotations
 
-from collections.abc import Hashable
+from collections.abc import Hashable, Sequence
 from typing import Final, final
 
 from odradek.base.compiled_constants import NO_ERROR
@@ -47,37 +47,62 @@ def leave_or_wait(queued: list[tuple[FrameConnection, ProduceFrame, bytes]], pur
         parts = frame.parts
         if len(parts) > 1:
             logs = [part.partition.log for part in parts if part.error_code == 0]
-            purgatory.park(WaitingResponses(response, wait_ms), logs, now_ms + wait_ms)
+            WaitingResponses(response, wait_ms, purgatory, now_ms).park(logs)
             continue
         log = parts[0].partition.log
         waiting = together.get(log)
         if waiting is not None and waiting.wait_ms == wait_ms:
             waiting.responses.append(response)
         elif waiting is not None:
-            purgatory.park(WaitingResponses(response, wait_ms), (log,), now_ms + wait_ms)
+            WaitingResponses(response, wait_ms, purgatory, now_ms).park((log,))
         else:
-            together[log] = WaitingResponses(response, wait_ms)
+            together[log] = WaitingResponses(response, wait_ms, purgatory, now_ms)
     for log, waiting in together.items():
-        purgatory.park(waiting, (log,), now_ms + waiting.wait_ms)
+        waiting.park((log,))
 
 
 @final
 class WaitingResponses:
     """Responses of one turn that wait for the same logs with the same timeout."""
 
-    __slots__ = ("responses", "wait_ms")
+    __slots__ = ("_is_overdue", "_logs", "_purgatory", "_started_ms", "responses", "wait_ms")
 
-    def __init__(self, first: QueuedResponse, wait_ms: int) -> None:
+    def __init__(self, first: QueuedResponse, wait_ms: int, purgatory: Purgatory, now_ms: int) -> None:
         self.responses = [first]
         self.wait_ms = wait_ms
+        self._purgatory = purgatory
+        self._started_ms = now_ms
+        self._logs: Sequence[Hashable] = ()
+        # Whether the requests' timeout has passed, so that they wait only for the local disk.
+        self._is_overdue = False
+
+    def park(self, logs: Sequence[Hashable]) -> None:
+        self._logs = logs
+        self._purgatory.park(self, logs, self._started_ms + self.wait_ms)
 
     def try_complete(self, key: Hashable) -> bool:
         self.responses = [response for response in self.responses if not response.try_to_leave()]
+        if self._is_overdue:
+            self._expire_synced()
         return not self.responses
 
     def expire(self) -> None:
-        for response in self.responses:
-            response.expire()
+        if self._is_overdue or self.wait_ms >= DISK_WAIT_MS:
+            for response in self.responses:
+                response.expire()
+            return
+        self._is_overdue = True
+        self._expire_synced()
+        if self.responses:
+            self._purgatory.park(self, self._logs, self._started_ms + DISK_WAIT_MS)
+
+    def _expire_synced(self) -> None:
+        responses, self.responses = self.responses, []
+        for response in responses:
+            if response.is_syncing():
+                self.responses.append(response)
+            else:
+                response.expire()
 
 
 @final
@@ -113,8 +138,6 @@ class QueuedResponse:
             if part.last_offset >= part.partition.log.log_end_offset:
                 self._unwritten_bytes += part.end - part.start
                 limit_ms = max(limit_ms, DISK_WAIT_MS)
-            elif part.partition.log.is_flush_due:
-                limit_ms = max(limit_ms, DISK_WAIT_MS)
         self.connection.outgoing_size += self._unwritten_bytes
         return limit_ms
 
@@ -124,6 +147,10 @@ class QueuedResponse:
             return False
         self._leave()
         return True
+
+    def is_syncing(self) -> bool:
+        """Whether any of its records waits for the local disk."""
+        return any(part.error_code == 0 and part.last_offset >= part.partition.log.tail.promised_end() for part in self.frame.parts)
 
     def expire(self) -> None:
         """Release the response, with REQUEST_TIMED_OUT for the partitions that are still pending."""
@@ -158,8 +185,6 @@ class QueuedResponse:
         is_for_all = self.frame.acks == ACKS_ALL
         reached = partition.high_watermark if is_for_all else int(log.tail.promised_end())
         if part.last_offset >= reached:
-            if partition.is_flush_refused and part.last_offset >= log.tail.promised_end():
-                return ErrorCode.KAFKA_STORAGE_ERROR
             return None if partition.can_commit else ErrorCode.NOT_LEADER_OR_FOLLOWER
         return ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND if is_for_all and not partition.has_enough_in_sync else NO_ERROR
 

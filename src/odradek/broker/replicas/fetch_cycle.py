@@ -1,7 +1,8 @@
-"""The steady state of a follower's fetcher: applies each response, and sends the next request in the same event loop turn.
+"""The steady state of a follower's fetcher: applies each response, and sends the next request without a task.
 
 For example, a response with one batch arrives, `replica_copier` appends it, and `leader_session` builds the request that reports the new
-log end offset. The fetcher's task in `follower_fetchers` is woken only if there is nothing to fetch, or a log must be reset.
+log end offset. That request waits until the batch is durable, because the leader takes it as an acknowledgement. The fetcher's
+task in `follower_fetchers` is woken only if there is nothing to fetch, or a log must be reset.
 
 mypyc compiles this module.
 """
@@ -41,6 +42,8 @@ class FetchCycle:
         self._node_id: int = parts.node_id
         self._broker_epoch: Callable[[], int] = parts.broker_epoch
         self._clock: Clock = parts.clock
+        self._after_round: Callable[[Callable[[], None]], None] = parts.after_round
+        self._awaits_round = False
         self._wake = wake
         self._on_reached = on_reached
         self._on_moved_to_remote = on_moved_to_remote
@@ -56,15 +59,18 @@ class FetchCycle:
     def send_next(self, connection: FrameConnection) -> bool:
         """Send the next request. Returns False if there is nothing to fetch before the session's `due_ms`.
 
-        If the last response is still being written, `_on_written` sends the request afterwards.
+        If the last response is still being written or synced, `_resume` sends the request afterwards.
         """
         now_ms = monotonic_ms_of(self._clock)
         self._connection = connection
-        if self.copier.is_writing:
+        if self.copier.is_writing or self._waits_for_round():
             self.sent_ms = now_ms
             if self._write_timer is None:
                 self._write_timer = asyncio.get_running_loop().call_later(SLOW_WRITE_S, self._on_slow_write)
             return True
+        if self._write_timer is not None:
+            self._write_timer.cancel()
+            self._write_timer = None
         broker_epoch = self._broker_epoch
         request = self._session.next_request(self._node_id, broker_epoch(), now_ms)
         if request is None:
@@ -73,6 +79,21 @@ class FetchCycle:
         self.sent_ms = now_ms
         connection.send(request)
         return True
+
+    def _waits_for_round(self) -> bool:
+        if not self.copier.is_syncing():
+            return False
+        if not self._awaits_round:
+            self._awaits_round = True
+            after_round = self._after_round
+            after_round(self._on_round)
+        return True
+
+    def _on_round(self) -> None:
+        self._awaits_round = False
+        # Without the timer, the request has been sent.
+        if self._write_timer is not None:
+            self._resume()
 
     def on_response(self, connection: FrameConnection, data: bytes, start: int, end: int) -> None:
         self.sent_ms = None
@@ -106,13 +127,9 @@ class FetchCycle:
 
     def _on_slow_write(self) -> None:
         self._write_timer = None
-        if self.copier.is_writing:
-            self.copier.detach(monotonic_ms_of(self._clock))
-            self._resume()
+        self.copier.detach(monotonic_ms_of(self._clock))
+        self._resume()
 
     def _resume(self) -> None:
-        if self._write_timer is not None:
-            self._write_timer.cancel()
-            self._write_timer = None
         if self._connection is not None and not self.send_next(self._connection):
             self._wake()

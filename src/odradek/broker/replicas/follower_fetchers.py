@@ -60,6 +60,8 @@ class FetcherParts:
     throttle: ReplicationThrottle
     large_writes: LargeWrites
     sync_log_start: Callable[[Partition], None]
+    # Calls its argument once, after the next round of any journal.
+    after_round: Callable[[Callable[[], None]], None]
     # Initializes replicas whose leader has moved the start of its log to remote storage.
     tiered_start: TieredStart | None = None
     # `socket.connection.setup.timeout.ms`.

@@ -74,7 +74,6 @@ class Partition:
         "index",
         "is_being_replaced",
         "is_copy",
-        "is_flush_refused",
         "is_held",
         "is_internal",
         "is_leader",
@@ -138,8 +137,6 @@ class Partition:
         self.replicated_bytes = 0
         # For `odradek trace --replicas`: the log end offset before and after the last truncation to match a leader.
         self.last_truncation: tuple[int, int] | None = None
-        # True only while `flush_refused` fails the requests that wait for an fsync.
-        self.is_flush_refused = False
         self.registration: PartitionRegistration | None = None
         self._replicas: tuple[int, ...] = ()
         self.is_internal = is_internal_topic(topic)
@@ -438,16 +435,8 @@ class Partition:
         # Follower fetches wait for the log end offset, which has moved even if the high watermark has not.
         self._purgatory.complete(self)
 
-    def flush_refused(self) -> None:
-        """Fail the requests that wait for an fsync, because the flush ran out of disk space."""
-        self.is_flush_refused = True
-        try:
-            self._purgatory.complete(self.log)
-        finally:
-            self.is_flush_refused = False
-
-    def after_flush(self) -> None:
-        """Wake waiting requests after a flush has succeeded or failed, whether or not the high watermark moves."""
+    def after_sync(self) -> None:
+        """Wake waiting requests after a round of the journal has succeeded or failed, whether or not the high watermark moves."""
         if self.can_commit and not self.log.is_offline:
             self.advance_high_watermark()
         self._wake_waiting()

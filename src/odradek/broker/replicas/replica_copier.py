@@ -106,6 +106,7 @@ class ReplicaCopier:
         "_session",
         "_throttle",
         "_under_way",
+        "_unsynced",
         "moved_to_remote",
         "out_of_range",
     )
@@ -126,6 +127,8 @@ class ReplicaCopier:
         self._on_written = on_written
         self._failure_lines = Waits(quiet_s=0)
         self._under_way: list[_Write] = []
+        # The partitions of the last response that wait for a round of their journal.
+        self._unsynced: list[Partition] = []
         # The writes that the next request does not wait for.
         self._detached: list[_Write] = []
         # Replicas whose fetch offset is outside the leader's log.
@@ -180,13 +183,24 @@ class ReplicaCopier:
         """Whether part of the last response is still being written. A request sent now would fetch it again."""
         return bool(self._under_way)
 
+    def is_syncing(self) -> bool:
+        """Whether part of the last response is not durable yet. A request sent now would leave those partitions out."""
+        unsynced = self._unsynced
+        while unsynced:
+            held = unsynced[-1].log
+            if held.tail.is_sync_pending() and not held.is_offline:
+                return True
+            unsynced.pop()
+        return False
+
     def finish(self, now_ms: i64) -> None:
         """Process the background writes that have completed."""
         self._under_way = self._finish_completed(self._under_way, now_ms)
         self._detached = self._finish_completed(self._detached, now_ms)
 
     def detach(self, now_ms: i64) -> None:
-        """Take the partitions that are still being written out of the session, so that the others can continue."""
+        """Take the partitions that are still being written or synced out of the session, so that the others can continue."""
+        self._unsynced.clear()
         under_way, self._under_way = self._under_way, []
         for each in under_way:
             self._detach(each, now_ms)
@@ -277,6 +291,8 @@ class ReplicaCopier:
             self._refused(followed, partition, error, now_ms)
             return
         self._session.taken(followed, partition)
+        if partition.log.tail.is_sync_pending():
+            self._await_sync(partition)
         if partition.is_withdrawn:
             # An Apache Kafka leader proposes to add this replica to the ISR after each fetch at its log end.
             self._session.hold(followed, now_ms + WITHDRAWN_MS)
@@ -285,6 +301,12 @@ class ReplicaCopier:
             throttle.on_copied(partition, int(fetched.end - fetched.start))
             if not throttle.may_fetch(partition, int(fetched.high_watermark)):
                 self._session.hold(followed, now_ms + THROTTLED_MS)
+
+    def _await_sync(self, partition: Partition) -> None:
+        """Let the next request wait for the partition's sync, unless its disk would delay the other partitions for long."""
+        disk = partition.log.location.disk.health
+        if disk is None or disk.slow_sync_streak == 0:
+            self._unsynced.append(partition)
 
     def _finish_cut(self, followed: FollowedPartition, partition: Partition, now_ms: i64) -> None:
         """Finish an interrupted truncation, and discard the result, which was fetched from the old log end offset."""

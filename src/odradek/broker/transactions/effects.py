@@ -13,7 +13,9 @@ from odradek.base.errors import RequestRefused
 from odradek.broker.coordinators.shard_runner import ShardRunner
 from odradek.broker.produce.append_turn import AppendTurn
 from odradek.broker.quorum.producer_ids import ProducerIdSource
+from odradek.broker.requests.purgatory import Purgatory
 from odradek.broker.transactions.markers import TransactionMarkers
+from odradek.broker.transactions.next_transaction import completion_key
 from odradek.coordinator.transaction.shard import MarkersDue, ProducerIdNeeded, TransactionShard
 
 log = logging.getLogger(__name__)
@@ -23,17 +25,19 @@ log = logging.getLogger(__name__)
 class TransactionEffects:
     """`spawn(work)` runs `work` in the background, at most until the node stops."""
 
-    __slots__ = ("_appends", "_markers", "_producer_ids", "_spawn")
+    __slots__ = ("_appends", "_markers", "_producer_ids", "_purgatory", "_spawn")
 
     def __init__(
         self,
         producer_ids: ProducerIdSource,
         appends: AppendTurn,
+        purgatory: Purgatory,
         markers: TransactionMarkers,
         spawn: Callable[[Coroutine[None, None, None]], None],
     ) -> None:
         self._producer_ids = producer_ids
         self._appends = appends
+        self._purgatory = purgatory
         self._markers = markers
         self._spawn = spawn
 
@@ -58,6 +62,7 @@ class TransactionEffects:
     def _markers_written(self, runner: ShardRunner[TransactionShard], due: MarkersDue, is_done: bool) -> None:
         if is_done:
             runner.act(lambda shard, now: shard.markers_written(due, now))
+            self._purgatory.complete(completion_key(due.transactional_id))
 
     async def _abort_with_fresh_id(self, runner: ShardRunner[TransactionShard], transactional_id: str) -> None:
         try:

@@ -76,7 +76,7 @@ def partition_lines(image: MetadataImage, surviving_ids: Collection[int]) -> Ite
             indexes = [index for index, survival in survivals.items() if survival is kind]
             if indexes:
                 rows.append({"topic": name, "state": kind.value, "partitions": listed(indexes)})
-    yield f"partitions in sync: {counts[Survival.IN_SYNC]} (can lack the last acks=1 records, and unflushed ones after a power loss)"
+    yield f"partitions in sync: {counts[Survival.IN_SYNC]} (can lack the last acks=1 records, and cached writes after a power loss)"
     yield f"partitions behind: {counts[Survival.BEHIND]} (can lack acknowledged records)"
     yield f"partitions lost: {counts[Survival.LOST]} (have no surviving replica, and restart empty when their nodes are replaced)"
     if rows:

@@ -114,5 +114,7 @@ def _arguments(addresses: Addresses, directory: Path) -> Iterator[str]:
     yield from ("--postgres-port", str(addresses.postgres_port), "--streams", f"http://{HOST_DEFAULT}:{addresses.streams_port}")
     # Retention bounds the topics of a demo that is left running.
     yield from ("--set", "log.retention.bytes=67108864", "--set", "log.segment.bytes=16777216")
+    # The demo's data is temporary.
+    yield from ("--set", "write.caching=true")
     for kind, port in addresses.ports.items():
         yield from (f"--{kind.name}-port", str(port))

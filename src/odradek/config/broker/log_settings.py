@@ -175,19 +175,19 @@ LOG_PREALLOCATE = boolean("log.preallocate", False, "Whether the file of a new s
 LOG_FLUSH_INTERVAL_MESSAGES = long(
     "log.flush.interval.messages",
     LONG_MAX,
-    "The number of records after which a log is flushed to disk.",
+    "How many records may stay unsynced. Any limit turns write.caching off, so every write is synced.",
     importance=HIGH,
     scope=CLUSTER_WIDE,
     minimum=1,
 )
 
 LOG_FLUSH_SCHEDULER_INTERVAL_MS = long(
-    "log.flush.scheduler.interval.ms", LONG_MAX, "How often the broker checks for logs that need to be flushed.", importance=HIGH
+    "log.flush.scheduler.interval.ms", LONG_MAX, "The default of log.flush.interval.ms.", importance=HIGH
 )
 
 LOG_FLUSH_INTERVAL_MS = optional_long(
     "log.flush.interval.ms",
-    "How long a record may stay unflushed; defaults to log.flush.scheduler.interval.ms.",
+    "How long a record may stay unsynced; defaults to log.flush.scheduler.interval.ms. Any limit turns write.caching off.",
     importance=HIGH,
     scope=CLUSTER_WIDE,
     synonyms=(Synonym(LOG_FLUSH_SCHEDULER_INTERVAL_MS),),

@@ -19,6 +19,13 @@ LEADER_IMBALANCE_PER_BROKER_PERCENTAGE = integer(
     maximum=100,
 )
 
+WRITE_CACHING = boolean(
+    "write.caching",
+    False,
+    "Whether records are acknowledged before they are synced to disk, as in Apache Kafka. A power loss can then lose them.",
+    scope=CLUSTER_WIDE,
+)
+
 FENCE_ENDED_BROKERS = boolean(
     "odradek.fence.ended.brokers",
     True,

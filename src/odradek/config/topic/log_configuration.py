@@ -52,8 +52,8 @@ class LogConfiguration:
     compression_zstd_level: int = 3
     is_compacted: bool = False
     is_deleted_by_retention: bool = True
-    flush_messages: int = LONG_MAX
-    flush_ms: int = LONG_MAX
+    # Whether records are acknowledged before they are durable: `write.caching`, unless one of Kafka's flush settings limits that.
+    is_write_cached: bool = False
     min_insync_replicas: int = 1
     unclean_leader_election_enable: bool = False
     preallocate: bool = False

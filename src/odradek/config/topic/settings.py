@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from odradek.config.broker import log_settings as log
 from odradek.config.broker.node_settings import UNCLEAN_LEADER_ELECTION_ENABLE as BROKER_UNCLEAN_LEADER_ELECTION_ENABLE
+from odradek.config.broker.own_settings import WRITE_CACHING as BROKER_WRITE_CACHING
 from odradek.config.declaration import boolean, inherited, listing, optional_integer, string
 from odradek.config.topic.throttled_replicas import ThrottledReplicas
 from odradek.config.validators import OneOf, TableName
@@ -77,7 +78,12 @@ FILE_DELETE_DELAY_MS = inherited("file.delete.delay.ms", log.LOG_SEGMENT_DELETE_
 
 FLUSH_MESSAGES = inherited("flush.messages", log.LOG_FLUSH_INTERVAL_MESSAGES)
 
-FLUSH_MS = inherited("flush.ms", log.LOG_FLUSH_INTERVAL_MS, "How long a record may stay unflushed.", minimum=0)
+FLUSH_MS = inherited(
+    "flush.ms",
+    log.LOG_FLUSH_INTERVAL_MS,
+    "How long a record may stay unsynced. Any limit turns write.caching off, so every write is synced.",
+    minimum=0,
+)
 
 FOLLOWER_REPLICATION_THROTTLED_REPLICAS = listing(
     "follower.replication.throttled.replicas",
@@ -197,3 +203,5 @@ SEGMENT_JITTER_MS = inherited("segment.jitter.ms", log.LOG_ROLL_JITTER_MS, minim
 SEGMENT_MS = inherited("segment.ms", log.LOG_ROLL_MS, minimum=1)
 
 UNCLEAN_LEADER_ELECTION_ENABLE = inherited("unclean.leader.election.enable", BROKER_UNCLEAN_LEADER_ELECTION_ENABLE)
+
+WRITE_CACHING = inherited("write.caching", BROKER_WRITE_CACHING, internal=True)

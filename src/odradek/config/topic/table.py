@@ -18,7 +18,7 @@ from odradek.config.broker.roles import is_broker
 from odradek.config.setting import Setting
 from odradek.config.settings import Settings
 from odradek.config.topic import settings as topic_settings
-from odradek.config.topic.log_configuration import LogConfiguration, SubjectRule, TimestampType
+from odradek.config.topic.log_configuration import LONG_MAX, LogConfiguration, SubjectRule, TimestampType
 from odradek.config.topic.remote_rules import has_remote_storage, refuse_remote_storage
 from odradek.config.topic.settings import *
 
@@ -52,6 +52,7 @@ def topic_log_configuration(overrides: Mapping[str, str], broker: Settings) -> L
     values = topic_values(overrides, broker)
     policies = values[CLEANUP_POLICY]
     small_segment_bytes = values[INTERNAL_SEGMENT_BYTES]
+    has_flush_limit = min(values[FLUSH_MESSAGES], values[FLUSH_MS]) < LONG_MAX
     return LogConfiguration(
         segment_bytes=values[SEGMENT_BYTES] if small_segment_bytes is None else small_segment_bytes,
         segment_ms=values[SEGMENT_MS],
@@ -72,8 +73,7 @@ def topic_log_configuration(overrides: Mapping[str, str], broker: Settings) -> L
         compression_zstd_level=values[COMPRESSION_ZSTD_LEVEL],
         is_compacted="compact" in policies,
         is_deleted_by_retention="delete" in policies,
-        flush_messages=values[FLUSH_MESSAGES],
-        flush_ms=values[FLUSH_MS],
+        is_write_cached=values[WRITE_CACHING] and not has_flush_limit,
         min_insync_replicas=values[MIN_INSYNC_REPLICAS],
         unclean_leader_election_enable=values[UNCLEAN_LEADER_ELECTION_ENABLE],
         preallocate=values[PREALLOCATE],

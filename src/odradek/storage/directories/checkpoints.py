@@ -100,7 +100,7 @@ class CheckpointWork:
 class Checkpoints:
     """Manages the checkpoints of all directories, and tracks which of them still list removed logs."""
 
-    __slots__ = ("_directories", "_fail", "_gone", "_logs_in", "_works_count")
+    __slots__ = ("_directories", "_fail", "_gone", "_logs_in", "_outdated", "_works_count")
 
     def __init__(
         self,
@@ -114,6 +114,8 @@ class Checkpoints:
         self._fail = fail
         self._works_count = 0
         self._gone: dict[Checkpoint, set[TopicPartition]] = {checkpoint: set() for checkpoint in Checkpoint}
+        # The checkpoints whose offsets have moved back, and that did not fit on the disk.
+        self._outdated: dict[LogDirectory, list[Checkpoint]] = {}
 
     def begin(self, checkpoint: Checkpoint) -> CheckpointWork:
         """Collect the current offsets. Then call `run` on the result, optionally in a pool, and pass it to `end`."""
@@ -137,11 +139,31 @@ class Checkpoints:
         if is_written:
             self._gone[work.checkpoint] -= work.gone
 
-    def write(self, checkpoint: Checkpoint) -> None:
-        """Write the checkpoint synchronously."""
+    def write(self, checkpoint: Checkpoint) -> dict[LogDirectory, OSError]:
+        """Write the checkpoint synchronously, and return the failures."""
         work = self.begin(checkpoint)
         work.run()
         self.end(work)
+        return dict(work.failures)
+
+    def write_lowered(self, directory: LogDirectory, *checkpoints: Checkpoint) -> None:
+        """Write checkpoints in which an offset of the directory has moved back. Call `require_current` before the next append."""
+        for checkpoint in checkpoints:
+            if directory in self.write(checkpoint) and checkpoint not in self._outdated.setdefault(directory, []):
+                self._outdated[directory].append(checkpoint)
+
+    def require_current(self, directory: LogDirectory) -> None:
+        """Retry what `write_lowered` could not write. Recovery would misjudge the records that are appended below an outdated offset.
+
+        Raises:
+            OSError: the disk failed or is still full.
+        """
+        outdated = self._outdated.get(directory)
+        while outdated:
+            error = self.write(outdated[-1]).get(directory)
+            if error is not None:
+                raise error
+            outdated.pop()
 
     def write_before_move(self, target: LogDirectory, held: Log) -> None:
         """Add a log to the checkpoints that recovery needs in the directory that it is about to move to. Waits for the disk.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from odradek.base.errors import StorageFailure
 from odradek.storage.directories.checkpoints import Checkpoint, Checkpoints
@@ -11,6 +11,7 @@ from odradek.storage.directories.directory_set import DirectorySet
 from odradek.storage.directories.log_directory import LogDirectory
 from odradek.storage.errors import is_shortage
 from odradek.storage.files.filesystem import FileSystem
+from odradek.storage.journal.journal import Journal
 from odradek.storage.log.log import Log
 from odradek.storage.recovery.closed_logs import line_of, write_closed_logs
 
@@ -29,11 +30,13 @@ class LogClosing:
         directories: DirectorySet,
         checkpoints: Checkpoints,
         logs: dict[LogDirectory, list[Log]],
+        journals: Mapping[LogDirectory, Journal],
         fail: Callable[[LogDirectory, OSError], None],
     ) -> None:
         self._filesystem = filesystem
         self._directories = directories
         self._checkpoints = checkpoints
+        self._journals = journals
         self._fail = fail
         # The closed-log entries for the next start, by directory.
         self._closed: dict[str, list[bytes]] = {}
@@ -80,8 +83,12 @@ class LogClosing:
             for directory in self._directories.online():
                 try:
                     write_closed_logs(self._filesystem, directory.path, self._closed.get(directory.path, ()))
+                    journal = self._journals[directory]
+                    if not directory.is_in_order or journal.unreplayed:
+                        continue
+                    journal.remove_files()
                     # Only recovery finds a gap again, so a directory with an unresolved one is not marked clean.
-                    if directory.is_in_order and all(held.hole_offset is None for held in self.logs[directory]):
+                    if all(held.hole_offset is None for held in self.logs[directory]):
                         directory.mark_clean(broker_epoch)
                 except OSError as error:
                     (self._directories.note_shortage if is_shortage(error) else self._fail)(directory, error)

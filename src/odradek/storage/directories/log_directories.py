@@ -40,6 +40,7 @@ from odradek.storage.files.names import (
 )
 from odradek.storage.files.open_files import OPEN_FILES_MAX, OpenFiles
 from odradek.storage.files.truncated_file import TruncatedFile
+from odradek.storage.journal.journal import Journal
 from odradek.storage.log.creation import make_log
 from odradek.storage.log.location import DiskListener, LogLocation
 from odradek.storage.log.log import Log
@@ -65,12 +66,14 @@ class LogDirectories:
         "_open_files",
         "_rng",
         "_unopened",
+        "_with_lowered_recovery_points",
         "checkpoints",
         "cluster_id",
         "deletions",
         "directories",
         "is_repairable",
         "is_wanted",
+        "journals",
         "on_damage",
         "on_directory_failure",
         "on_flushed",
@@ -99,12 +102,14 @@ class LogDirectories:
         self._logs: dict[TopicPartition, Log] = {}
         self._directory_of: dict[TopicPartition, LogDirectory] = {}
         self._is_in_use = False
+        self._with_lowered_recovery_points: set[LogDirectory] = set()
         # False while no log has an unflushed rolled segment, which spares an idle node the scan of its logs.
         self._may_have_unflushed = False
         self._unopened = UnopenedLogs()
         self.cluster_id = opened.cluster_id
         self.directories = DirectorySet(opened, clock)
         self._listeners = {directory: self._listener_of(directory) for directory in self.directories}
+        self.journals = {directory: Journal(filesystem, directory, partial(self.fail, directory)) for directory in self.directories}
         self.checkpoints = Checkpoints(self.directories, self.logs_in, self.fail)
         self.deletions = DelayedDeletions(filesystem)
         self.producer_id_expiration_ms = PRODUCER_ID_EXPIRATION_MS_DEFAULT
@@ -166,6 +171,9 @@ class LogDirectories:
             self._is_in_use = True
             for directory in self.directories.online_with_metadata():
                 try:
+                    if directory.was_clean and directory in self.journals:
+                        # Another program has run since the crash that left a journal, and the logs have moved on.
+                        self.journals[directory].remove_files()
                     directory.take_into_use()
                 except OSError as error:
                     # This includes a full disk: if the marker remains, the next start would skip recovery after a crash.
@@ -180,6 +188,12 @@ class LogDirectories:
             StartRefused: two directories hold the same partition.
         """
         control = OpeningControl()
+        self.take_into_use()
+        for directory in self.directories.online():
+            try:
+                self.journals[directory].read()
+            except OSError as error:
+                self.fail(directory, error)
         for opening in self.begin_opening(configuration_of):
             try:
                 for portion in opening.portions():
@@ -189,9 +203,12 @@ class LogDirectories:
             except OSError as error:
                 self.opening_failed(opening, error)
             self.take_in(opening, opening.logs)
+        self.end_opening()
 
     def begin_opening(self, configuration_of: Callable[[str], LogConfiguration]) -> list[DirectoryOpening]:
         """List the logs to open, by directory. Logs that are pending deletion stay pending. Pass the opened logs to `take_in`.
+
+        Each directory's journal must have been read.
 
         Raises:
             StartRefused: two directories hold the same partition.
@@ -201,7 +218,10 @@ class LogDirectories:
         for directory in self.directories.online():
             try:
                 directory.note_use()
+                self.journals[directory].restore_folders(self._is_current)
                 opening = find_logs(self._filesystem, directory, self.checkpoints, configuration_of, self._location, self._rng)
+                for found in opening.logs:
+                    found.journaled = self.journals[directory].unreplayed.get(found.topic_partition)
                 for name, topic in directory.deleted_names():
                     self._delete_later(f"{directory.path}/{name}", configuration_of(topic))
                 for stray in find_strays(self._filesystem, opening, self.is_wanted):
@@ -214,6 +234,10 @@ class LogDirectories:
         settle_doubles(self._filesystem, openings, self.topic_id_of, self._set_copy_aside)
         return openings
 
+    def _is_current(self, partition: TopicPartition, topic_id: Uuid) -> bool:
+        """Whether the metadata may still have the partition of this topic."""
+        return self.is_wanted(partition) and self.topic_id_of(partition.topic) in (None, topic_id)
+
     def _set_copy_aside(self, copy: Copy) -> None:
         name = leaving_directory_name(copy.found.topic_partition, self._suffix_for(copy.topic_id), self._rng)
         path = f"{copy.opening.directory.path}/{name}"
@@ -224,6 +248,7 @@ class LogDirectories:
         self._filesystem.rename(copy.directory, path)
         self._delete_later(path, copy.found.configuration)
         copy.opening.logs.remove(copy.found)
+        self.journals[copy.opening.directory].drop_unreplayed(copy.found.topic_partition)
 
     def take_in(self, opening: DirectoryOpening, logs: Sequence[LogToOpen]) -> int:
         """Register those of `logs` that have been opened, and return how many of `logs` have been handled.
@@ -235,6 +260,8 @@ class LogDirectories:
         for found in logs:
             if found.log is not None:
                 self._adopt(directory, found.log)
+                if found.log.recovery_point < found.recovery_point:
+                    self._with_lowered_recovery_points.add(directory)
             elif found.obstacle is not None:
                 self._unopened.add(directory, found)
                 log.error("log cannot be opened", extra={"directory": found.location.directory, "reason": str(found.obstacle)})
@@ -248,12 +275,23 @@ class LogDirectories:
             settled_count += 1
         return settled_count
 
+    def end_opening(self) -> None:
+        """Call this before anything is appended. A log can end below its checkpointed recovery point, as after a truncation into a gap.
+
+        The next recovery would not scan the records that are appended below that point.
+        """
+        for directory in self.directories.online():
+            if directory in self._with_lowered_recovery_points:
+                self.checkpoints.write_lowered(directory, Checkpoint.RECOVERY_POINTS)
+        self._with_lowered_recovery_points.clear()
+
     def _adopt(self, directory: LogDirectory, held: Log) -> None:
         held.settle_in(self._open_files, self._rng, self.deletions)
         self._may_have_unflushed = True
         self._logs[held.topic_partition] = held
         self._directory_of[held.topic_partition] = directory
         directory.logs_count += 1
+        self.journals[directory].attach(held)
         if not directory.is_online:
             held.go_offline()
         salvaged, held.location.salvaged = held.location.salvaged, None
@@ -284,6 +322,8 @@ class LogDirectories:
         self._unopened.forget(partition)
         if held is not None:
             self._adopt(directory, held)
+            if held.recovery_point < found.recovery_point:
+                self.checkpoints.write_lowered(directory, Checkpoint.RECOVERY_POINTS)
         return held
 
     def opening_failed(self, opening: DirectoryOpening, error: OSError) -> None:
@@ -331,6 +371,7 @@ class LogDirectories:
         assert not self.holds(partition), f"a log of {partition} already exists"
         self.take_into_use()
         self.checkpoints.forget_former(partition)
+        self._forget_former_in_journals(partition)
         refusal = StorageFailure("every log directory is offline")
         for directory in self.directories.candidates(directory_id):
             try:
@@ -341,8 +382,18 @@ class LogDirectories:
             self._logs[partition] = created
             self._directory_of[partition] = directory
             directory.logs_count += 1
+            self.journals[directory].attach(created)
             return created
         raise refusal
+
+    def _forget_former_in_journals(self, partition: TopicPartition) -> None:
+        for directory in self.directories.online():
+            try:
+                self.journals[directory].make_departure_durable(partition)
+            except OSError as error:
+                if is_shortage(error):
+                    raise shortage(partition, directory.path, error) from error
+                self.fail(directory, error)
 
     def _create_in(self, directory: LogDirectory, partition: TopicPartition, topic_id: Uuid, configuration: LogConfiguration) -> Log:
         location = self._location(directory, log_directory_name(partition), partition)
@@ -403,8 +454,12 @@ class LogDirectories:
         self._directory_of[partition] = directory
         directory.logs_count += 1
         former.logs_count -= 1
+        self.journals[former].detach(held)
+        self.journals[directory].attach(held)
         leaving = f"{former.path}/{leaving_directory_name(partition, DELETE_DIRECTORY_SUFFIX, self._rng)}"
         try:
+            # Otherwise recovery could recreate the log in its former directory.
+            self.journals[former].make_departure_durable(partition)
             self._filesystem.rename(left_behind, leaving)
             self._filesystem.fsync_directory(former.path)
         except OSError as error:
@@ -458,7 +513,7 @@ class LogDirectories:
         self.on_directory_failure = _ignore
         self.on_shortage = _never_refuse
         logs = {directory: self.logs_in(directory) for directory in self.directories.online()} if self._is_in_use else {}
-        return LogClosing(self._filesystem, self.directories, self.checkpoints, logs, self.fail)
+        return LogClosing(self._filesystem, self.directories, self.checkpoints, logs, self.journals, self.fail)
 
     def release(self) -> None:
         """Release the directory locks."""
@@ -471,6 +526,7 @@ class LogDirectories:
             try:
                 if self._unopened.rename(partition, name):
                     self._delete_later(f"{directory.path}/{name}", found.configuration)
+                    self.journals[directory].drop_unreplayed(partition)
             except OSError as error:
                 self.fail(directory, error)
                 raise StorageFailure(f"the log of {partition} could not be renamed: {error}") from error
@@ -493,6 +549,7 @@ class LogDirectories:
         finally:
             held.go_offline()
         held.release_files()
+        self.journals[directory].detach(held)
         self._forget(partition)
         self._delete_later(held.directory, held.configuration)
 
@@ -525,8 +582,9 @@ class LogDirectories:
             on_failure=partial(self.fail, directory),
             on_shortage=partial(self._write_did_not_fit, directory),
             on_room=directory.note_write,
-            on_flushed_cut=self._write_points_in_logs,
-            on_start_lowered=lambda: self.checkpoints.write(Checkpoint.LOG_STARTS),
+            on_flushed_cut=partial(self._write_points_in_logs, directory),
+            on_start_lowered=lambda: self.checkpoints.write_lowered(directory, Checkpoint.LOG_STARTS),
+            require_checkpoints=lambda: self.checkpoints.require_current(directory),
             on_new_segment=self._note_new_segment,
             on_flushed=lambda time_ms: self.on_flushed(time_ms),
             on_suspect=lambda partition, offset: self.on_suspect(partition, offset),
@@ -535,10 +593,9 @@ class LogDirectories:
             space=directory.space,
         )
 
-    def _write_points_in_logs(self) -> None:
+    def _write_points_in_logs(self, directory: LogDirectory) -> None:
         self._may_have_unflushed = True
-        self.checkpoints.write(Checkpoint.RECOVERY_POINTS)
-        self.checkpoints.write(Checkpoint.FIRST_DIRTY_OFFSETS)
+        self.checkpoints.write_lowered(directory, Checkpoint.RECOVERY_POINTS, Checkpoint.FIRST_DIRTY_OFFSETS)
 
     def fail(self, directory: LogDirectory, error: OSError) -> None:
         """Take the directory and all its logs offline after a disk error."""

@@ -16,6 +16,7 @@ from collections.abc import Callable
 from concurrent.futures import Executor, Future, wait
 from typing import Final, TypeVar, final
 
+from odradek.base.histogram import Histogram
 from odradek.storage.errors import DiskStalled, is_shortage
 from odradek.storage.files.disk_threads import DiskThread, DiskThreads
 from odradek.storage.files.filesystem import FileSystem
@@ -24,6 +25,9 @@ T = TypeVar("T")
 
 # A write to the page cache normally takes microseconds.
 SLOW_WRITE_S: Final = 0.1
+# A sync takes up to tens of milliseconds on a healthy disk, and longer if it has much to write.
+SLOW_SYNC_S: Final = 0.5
+SYNC_TIME_BOUNDS_S: Final = (0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0)
 # How long a disk counts as slow after such a write.
 SLOW_PERIOD_S: Final = 10.0
 # A disk is too slow for replicas if every write has taken this long for `SLOW_PERIOD_S`, and until a while after the last such write.
@@ -60,6 +64,11 @@ class DiskHealth:
         self.slow_streak = 0
         self.slow_total_s = 0.0
         self._crawling_since_s: float | None = None
+        # The rounds of the journal: their durations, how many in a row were slow, and when the last of those ended.
+        self.sync_times = Histogram(SYNC_TIME_BOUNDS_S)
+        self.slow_sync_streak = 0
+        self._slow_sync_s = now_s()
+        self._syncs_crawling_since_s: float | None = None
         self._crawling_until_s = now_s()
         # Once this is set, every call raises it.
         self.failure: OSError | None = None
@@ -87,7 +96,7 @@ class DiskHealth:
         now_s = self.now_s()
         if now_s - started_s < STALL_S:
             self._responded_s = now_s
-        self._note_crawling(started_s if queued_s is None else queued_s, now_s)
+        self._crawling_since_s = self._note_crawling(self._crawling_since_s, started_s if queued_s is None else queued_s, now_s)
         if now_s - started_s < SLOW_WRITE_S:
             self.slow_streak = 0
             return
@@ -95,14 +104,28 @@ class DiskHealth:
         self.slow_total_s += now_s - started_s
         self._slow_s, self.is_slow = now_s, True
 
-    def _note_crawling(self, started_s: float, now_s: float) -> None:
-        since_s = self._crawling_since_s
+    def note_sync(self, started_s: float) -> float:
+        """Record that a round of the journal has ended, and return its duration. Unlike a slow write, it moves no write to a thread."""
+        now_s = self.now_s()
+        duration_s = now_s - started_s
+        self.sync_times.observe(duration_s)
+        self._syncs_crawling_since_s = self._note_crawling(self._syncs_crawling_since_s, started_s, now_s)
+        if duration_s < SLOW_SYNC_S:
+            self.slow_sync_streak = 0
+        else:
+            self.slow_sync_streak += 1
+            self._slow_sync_s = now_s
+        return duration_s
+
+    def _note_crawling(self, since_s: float | None, started_s: float, now_s: float) -> float | None:
+        """Returns since when calls of this kind have been crawling, which was `since_s` before this one."""
         if now_s - started_s < CRAWLING_WRITE_S:
-            self._crawling_since_s = None
-        elif since_s is None:
-            self._crawling_since_s = now_s
-        elif now_s - since_s >= SLOW_PERIOD_S:
+            return None
+        if since_s is None:
+            return now_s
+        if now_s - since_s >= SLOW_PERIOD_S:
             self._crawling_until_s = now_s + CRAWLING_HOLD_S
+        return since_s
 
     @property
     def is_crawling(self) -> bool:
@@ -118,6 +141,9 @@ class DiskHealth:
         elif now_s - self._slow_s >= SLOW_PERIOD_S:
             self.is_slow, self.slow_streak = False, 0
             self._crawling_since_s = None
+        if waited_s < SLOW_SYNC_S and now_s - self._slow_sync_s >= SLOW_PERIOD_S:
+            self.slow_sync_streak = 0
+            self._syncs_crawling_since_s = None
         if self.is_isolated and (waited_s >= SLOW_WRITE_S or self._calls or self._was_probe_late):
             self._start_probe()
         return waited_s

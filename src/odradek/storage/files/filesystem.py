@@ -3,9 +3,9 @@
 `RealFileSystem` uses the operating system, `memory_filesystem.MemoryFileSystem` a dictionary, and `tests.simulator.machine.disk` simulates
 disk failures and lost writes. The same tests run on all three. This module is independent of logs.
 
-Files are opened by full path, as a `str` because path objects cost more than the system calls. They are only appended to or truncated, and
-they close when the last reference is dropped. A `File` that is held for a `sendfile` therefore stays open even if the open file cache
-evicts it.
+Files are opened by full path, as a `str` because path objects cost more than the system calls. Apart from an `InPlaceFile`, they are only
+appended to or truncated. They close when the last reference is dropped. A `File` that is held for a `sendfile` therefore stays open even
+if the open file cache evicts it.
 
 `OSError` propagates; the owner of the log directory converts it to `StorageFailure`.
 """
@@ -66,6 +66,18 @@ class File(Protocol):
     def fsync(self) -> None: ...
 
 
+class InPlaceFile(Protocol):
+    """An open file that is written at given positions. The descriptor is closed when the object is destroyed."""
+
+    def write_at(self, data: bytes, position: int) -> None:
+        """Write all of `data`. `position` must not be past the end of the file."""
+        ...
+
+    def sync_data(self) -> None:
+        """Make the content and the size durable, but not the modification time."""
+        ...
+
+
 class FileLock(Protocol):
     """An inter-process lock on a directory, held until it is released or the process exits."""
 
@@ -85,6 +97,10 @@ class FileSystem(Protocol):
 
     def open(self, path: str, *, create: bool = False) -> File:
         """Open a file for reading and appending. Raises FileNotFoundError if it is missing, unless `create` is set."""
+        ...
+
+    def open_in_place(self, path: str) -> InPlaceFile:
+        """Open a file for overwriting, and create it if it is missing."""
         ...
 
     def exists(self, path: str) -> bool:
@@ -186,6 +202,13 @@ def _sync(descriptor: int) -> None:
     sync_to_medium(descriptor, FULL_SYNC, fcntl.fcntl)
 
 
+def _sync_data(descriptor: int) -> None:
+    if sys.platform == "linux":
+        os.fdatasync(descriptor)
+    else:
+        _sync(descriptor)
+
+
 @final
 class SystemCalls:
     """The file operations that the operating system supports. Tests override the detected defaults to exercise the portable fallbacks.
@@ -193,7 +216,7 @@ class SystemCalls:
     Linux can read from the page cache only, and most systems support gathered writes.
     """
 
-    __slots__ = ("can_read_without_waiting", "can_write_gathered", "close", "sync")
+    __slots__ = ("can_read_without_waiting", "can_write_gathered", "close", "sync", "sync_data")
 
     def __init__(
         self,
@@ -201,11 +224,13 @@ class SystemCalls:
         can_read_without_waiting: bool = sys.platform == "linux",
         can_write_gathered: bool = hasattr(os, "writev"),
         sync: Callable[[int], None] = _sync,
+        sync_data: Callable[[int], None] = _sync_data,
         close: Callable[[int], None] = os.close,
     ) -> None:
         self.can_read_without_waiting = can_read_without_waiting
         self.can_write_gathered = can_write_gathered
         self.sync = sync
+        self.sync_data = sync_data
         self.close = close
 
 
@@ -286,6 +311,27 @@ class RealFile:
 
     def fsync(self) -> None:
         self._calls.sync(self._descriptor)
+
+
+class RealInPlaceFile:
+    """A descriptor, opened for overwriting."""
+
+    __slots__ = ("_calls", "_descriptor")
+
+    def __init__(self, descriptor: int, calls: SystemCalls) -> None:
+        self._descriptor = descriptor
+        self._calls = calls
+
+    def __del__(self) -> None:
+        self._calls.close(self._descriptor)
+
+    def write_at(self, data: bytes, position: int) -> None:
+        written = os.pwrite(self._descriptor, data, position)
+        while written < len(data):
+            written += os.pwrite(self._descriptor, data[written:], position + written)
+
+    def sync_data(self) -> None:
+        self._calls.sync_data(self._descriptor)
 
 
 class RealLock:
@@ -375,6 +421,9 @@ class RealFileSystem:
     def open(self, path: str, *, create: bool = False) -> File:
         flags = os.O_RDWR | os.O_APPEND | os.O_CLOEXEC
         return RealFile(os.open(path, flags | os.O_CREAT if create else flags, 0o644), self._calls)
+
+    def open_in_place(self, path: str) -> InPlaceFile:
+        return RealInPlaceFile(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o644), self._calls)
 
     def exists(self, path: str) -> bool:
         return _status(path) is not None

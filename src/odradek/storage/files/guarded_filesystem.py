@@ -7,7 +7,7 @@ from functools import partial
 from typing import TypeVar, final
 
 from odradek.storage.files.disk_health import DiskHealth
-from odradek.storage.files.filesystem import File, FileLock, FileSystem
+from odradek.storage.files.filesystem import File, FileLock, FileSystem, InPlaceFile
 
 T = TypeVar("T")
 
@@ -71,6 +71,10 @@ class GuardedFileSystem:
         file = self._call(path, partial(self.unguarded.open, path, create=create), is_read=not create)
         disk = self._disk_of(path)
         return file if disk is None else GuardedFile(file, disk)
+
+    def open_in_place(self, path: str) -> InPlaceFile:
+        """Only a `DiskThread` writes such a file, so its calls need no guard."""
+        return self._call(path, partial(self.unguarded.open_in_place, path))
 
     def lock(self, path: str) -> FileLock | None:
         return self.unguarded.lock(path)

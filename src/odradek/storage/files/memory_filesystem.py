@@ -52,6 +52,13 @@ class MemoryFile:
     def fsync(self) -> None:
         return
 
+    def write_at(self, data: bytes, position: int) -> None:
+        self.content[position : position + len(data)] = data
+        self.modified_ms = self._now_ms()
+
+    def sync_data(self) -> None:
+        return
+
 
 class MemoryLock:
     """Membership of a path in the set of locked ones."""
@@ -96,6 +103,10 @@ class MemoryFileSystem:
             self._require_parent(path)
             file = self._files[path] = MemoryFile(self._now_ms)
         return file
+
+    def open_in_place(self, path: str) -> MemoryFile:
+        self.open(path, create=True)
+        return self._file(path)
 
     def exists(self, path: str) -> bool:
         return path in self._files or path in self._directories

@@ -7,6 +7,7 @@ segments is synced by path, one file at a time, so that it needs one descriptor 
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from contextlib import suppress
 
 from odradek.base.errors import StorageFailure
@@ -37,6 +38,8 @@ class FlushWork:
     started_ms: int = 0
     # The segment files that are not in `files`.
     segment_paths: tuple[str, ...] = ()
+    # As `names_version`, but only the names of `.log` files become durable.
+    batch_names_version: int = 0
 
     def run(self) -> None:
         """Fsync the files.
@@ -81,3 +84,14 @@ class FlushWork:
             # The recovery point will pass a segment that was removed unsynced, so a power loss must not bring that segment back.
             with suppress(FileNotFoundError):
                 self.filesystem.fsync_directory(removed_from)
+
+
+def run_all(works: Iterable[FlushWork]) -> dict[FlushWork, StorageFailure]:
+    """Run the flushes one after another, and return the failures."""
+    failed: dict[FlushWork, StorageFailure] = {}
+    for work in works:
+        try:
+            work.run()
+        except StorageFailure as error:
+            failed[work] = error
+    return failed

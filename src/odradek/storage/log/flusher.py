@@ -32,7 +32,16 @@ class LogFlusher:
     can undo.
     """
 
-    __slots__ = ("_durable_removals_count", "_leader_epochs", "_location", "_segments", "_writer", "removals_count", "truncations_count")
+    __slots__ = (
+        "_batch_names_version",
+        "_durable_removals_count",
+        "_leader_epochs",
+        "_location",
+        "_segments",
+        "_writer",
+        "removals_count",
+        "truncations_count",
+    )
 
     def __init__(self, location: LogLocation, segments: Segments, leader_epochs: LeaderEpochs, writer: LogWriter) -> None:
         self._location = location
@@ -42,6 +51,8 @@ class LogFlusher:
         self.truncations_count = 0
         self.removals_count = 0
         self._durable_removals_count = 0
+        # The writer's latest `names_version` at which the names of the `.log` files were durable.
+        self._batch_names_version = 0
 
     @property
     def are_removals_durable(self) -> bool:
@@ -90,23 +101,25 @@ class LogFlusher:
             segment_paths=segment_paths,
         )
 
-    def begin_of_batches(self) -> FlushWork:
+    def begin_of_batches(self, *, holds_files: bool) -> FlushWork:
         """As `Log.begin_flush_of_batches`."""
         tail = self._writer.tail
         recovery_point = int(tail.recovery_point)
-        handles = [segment.log for segment in self._segments.between(recovery_point, int(tail.log_end_offset))]
+        handles = [segment.log for segment in self._segments.between(recovery_point, int(tail.log_end_offset) + 1)]
+        has_new_names = self._writer.has_new_names and self._writer.names_version > self._batch_names_version
         try:
-            files, segment_paths = _files_or_paths(handles, HELD_FILES_MAX)
+            files, segment_paths = _files_or_paths(handles, HELD_FILES_MAX if holds_files else 0)
         except OSError as error:
             raise self._writer.side_file_failed(error) from error
         return FlushWork(
             recovery_point,
             self._location.filesystem,
             files,
-            self._new_metadata_paths(),
-            self._location.directory if self._writer.has_new_names else None,
+            self._new_metadata_paths() if has_new_names else (),
+            self._location.directory if has_new_names else None,
+            batch_names_version=self._writer.names_version,
             truncations_count=self.truncations_count,
-            parent=self._parent_to_sync(),
+            parent=self._parent_to_sync() if has_new_names else None,
             started_ms=self._location.clock.monotonic_ms(),
             segment_paths=segment_paths,
         )
@@ -130,6 +143,7 @@ class LogFlusher:
         """
         writer = self._writer
         writer.durable_names_version = max(writer.durable_names_version, work.names_version)
+        self._batch_names_version = max(self._batch_names_version, work.batch_names_version)
         self._durable_removals_count = max(self._durable_removals_count, work.removals_count)
         self._leader_epochs.durable_version = max(self._leader_epochs.durable_version, work.epochs_version)
         if work.paths:

@@ -50,6 +50,8 @@ class DiskListener:
     on_flushed_cut: Callable[[], None] = _nothing
     # Durably records that the log start offset has moved back. Recovery would delete the new records below the old one.
     on_start_lowered: Callable[[], None] = _nothing
+    # Raises OSError while a full disk keeps either of these from being recorded.
+    require_checkpoints: Callable[[], None] = _nothing
     on_new_segment: Callable[[], None] = _nothing
     # Receives the duration of each flush, in milliseconds.
     on_flushed: Callable[[int], None] = _nothing
@@ -72,6 +74,8 @@ class DiskListener:
 class Salvaged:
     """The corrupt batches that recovery has kept in a log, and the log's `.truncated` files (`recovery.salvage`)."""
 
+    # Returns the offset up to which the journal restores a log that is truncated at the given one.
+    restored_end: Callable[[int], int] | None = None
     damage: list[Damage] = field(default_factory=list)
     files: set[TruncatedFile] = field(default_factory=set)
 

@@ -3,8 +3,9 @@
 Appending has two steps, so that one turn of the event loop can batch its writes. `stage` assigns a batch its offsets, and `write_staged`
 writes all staged batches and makes them visible. The compiled produce path calls both on `tail` directly.
 
-Everything below the recovery point survives a power loss. The log belongs to the event loop and has no locks; only `FlushWork.run` runs on
-another thread. Background work needs a lease from `owner`. A disk error takes the log offline, and appends then raise `StorageFailure`.
+Everything below the recovery point survives a power loss, and so does what a journal has (`use_journal`). The log belongs to the event
+loop and has no locks; only `FlushWork.run` runs on another thread. Background work needs a lease from `owner`. A disk error takes
+the log offline, and appends then raise `StorageFailure`.
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from odradek.storage.files.checkpoint_file import EpochStart
 from odradek.storage.files.delayed_deletions import DelayedDeletions
 from odradek.storage.files.filesystem import FileSystem
 from odradek.storage.files.open_files import OpenFiles
+from odradek.storage.journal.backlog import LogBacklog
 from odradek.storage.log.flush_work import FlushWork
 from odradek.storage.log.flusher import LogFlusher
 from odradek.storage.log.location import LogLocation
@@ -406,13 +408,13 @@ class Log(ReadableLog):
         """
         return self._flusher.begin(up_to, spares_last_indexes=spares_last_indexes, holds_files=holds_files)
 
-    def begin_flush_of_batches(self) -> FlushWork:
-        """Like `begin_flush`, for a disk too full for indexes and epochs. The batches become durable, but the recovery point stays.
+    def begin_flush_of_batches(self, *, holds_files: bool = True) -> FlushWork:
+        """Like `begin_flush`, but only the batches become durable, and the recovery point stays. It needs no disk space.
 
         Raises:
             StorageFailure: a file could not be opened, because too many are open (`NoDescriptors`) or the disk failed.
         """
-        return self._flusher.begin_of_batches()
+        return self._flusher.begin_of_batches(holds_files=holds_files)
 
     def end_flush(self, work: FlushWork) -> None:
         """Record that `work` has run, so what it covers is durable."""
@@ -446,10 +448,11 @@ class Log(ReadableLog):
         """Whether the log and its file names are durable and unchanged, so that closing it barely waits for the disk."""
         return not self.tail.is_ready and not self._writer.has_new_names and self.leader_epochs.is_settled(self.log_end_offset)
 
-    @property
-    def is_flush_due(self) -> bool:
-        """Whether `flush.messages` requires a flush before the last append is acknowledged or read."""
-        return self.tail.is_flush_due()
+    def use_journal(self, backlog: LogBacklog | None) -> None:
+        """Pass the writes to `backlog` from now on. Its next round syncs what is not durable yet."""
+        self.tail.backlog = backlog
+        self.tail.is_synced = False
+        self._writer.apply_write_caching()
 
     @property
     def has_unflushed_segments(self) -> bool:

@@ -4,6 +4,8 @@ This is the hot path of the package, and mypyc compiles it. `stage` checks the p
 and leader epoch (the checksum covers neither), and keeps the bytes. Small batches are copied into one buffer; large ones stay in the
 network buffer and go out in a gathering write. `write_staged` performs the write, and only then do readers see the new log end offset.
 
+Each write also goes to the log's `backlog`, from which a round of the directory's journal makes it durable (`storage.journal`).
+
 A large write can run in a thread (`begin_write`). The log keeps staging batches meanwhile, for the following write. Rare events (a segment
 roll, a new leader epoch, a transaction marker, a disk error) are delegated to the `TailOwner`.
 
@@ -36,6 +38,7 @@ from odradek.storage.errors import DiskStalled
 from odradek.storage.files.filesystem import File
 from odradek.storage.files.last_writes import LastWrite
 from odradek.storage.files.open_files import FileHandle
+from odradek.storage.journal.backlog import LOG_BYTES_MAX, LogBacklog
 from odradek.storage.producers.entry import CachedBatch, ProducerEntry
 from odradek.storage.segment.segment import Segment
 from odradek.storage.segment.segment_end import EndMark, SegmentEnd
@@ -195,6 +198,7 @@ class LogTail:
 
     __slots__ = (
         "_begun",
+        "_begun_parts",
         "_earlier_read_end",
         "_last_write",
         "_read_end",
@@ -203,12 +207,14 @@ class LogTail:
         "appended_bytes",
         "appended_records",
         "appends_count",
-        "flush_messages",
-        "found_end_offset",
+        "backlog",
+        "durable_end_offset",
         "high_watermark",
         "is_log_append_time",
         "is_owner_waiting",
         "is_ready",
+        "is_synced",
+        "is_truncated",
         "last_write_offset",
         "last_write_position",
         "leader_epoch",
@@ -241,11 +247,16 @@ class LogTail:
         self.staged_end_offset = log_end_offset
         # Always between the log start and the log end. The leader or follower logic advances it.
         self.high_watermark: i64 = log_start_offset
-        # Everything below it survives a power loss. Never above the log end.
+        # Everything below it survives a power loss, with its indexes and without the journal. Never above the log end.
         self.recovery_point: i64 = 0
-        self.flush_messages: i64 = INT64_MAX
-        # The log end offset at opening, lowered by later truncations.
-        self.found_end_offset = log_end_offset
+        # Everything below it survives a power loss. It is maintained only while `is_synced`.
+        self.durable_end_offset: i64 = 0
+        # Whether records count only once they are durable. False with `write.caching`, and for a log without a journal.
+        self.is_synced = False
+        self.backlog: LogBacklog | None = None
+        # Whether the next synced write is the first since a truncation. The journal could not continue the segments: the truncation may not
+        # be durable, and may have left their end in a gap.
+        self.is_truncated = False
         # Batches from this offset on may lack their maximum timestamp (`unset_timestamps`).
         self.unchecked_offset: i64 = INT64_MAX
         self.producers = producers
@@ -269,6 +280,7 @@ class LogTail:
         self.staged_bytes: i64 = 0
         # The write that a thread is performing while later batches are staged.
         self._begun: BegunWrite | None = None
+        self._begun_parts: list[bytes | memoryview] | None = None
         self._stuck: BegunWrite | None = None
         # Metrics: appends as the leader since the log was opened.
         self.appends_count: i64 = 0
@@ -424,7 +436,10 @@ class LogTail:
         except OSError as error:
             raise self.owner.write_failed(error) from error
         self.owner.write_begins()
-        self._begun = BegunWrite(file, self._all_parts(), self.staged_end_offset, EndMark(self.end))
+        parts = self._all_parts()
+        # A larger write never enters the journal, and its buffers are freed in the thread.
+        self._begun_parts = parts if self.is_synced and self.staged_bytes < LOG_BYTES_MAX else None
+        self._begun = BegunWrite(file, parts, self.staged_end_offset, EndMark(self.end))
         self.staged_parts = None
         self.staged_bytes = 0
         self.is_owner_waiting = False
@@ -450,6 +465,9 @@ class LogTail:
         self.last_write_position = end.written_size
         self._keep_last_write(None)
         end.mark_written_up_to(begun.mark)
+        parts, self._begun_parts = self._begun_parts, None
+        if self.is_synced:
+            self._add_to_backlog(parts, end.written_size - self.last_write_position)
         self.log_end_offset = begun.end_offset
         self.owner.write_ended()
         if end.waiting_entries >= WAITING_ENTRIES_MAX:
@@ -465,6 +483,7 @@ class LogTail:
     def drop_staged(self) -> None:
         """Drop the unwritten batches. The owner rolls back producers and epochs."""
         self._begun = None
+        self._begun_parts = None
         self.staged_parts = None
         self.staged_small = None
         self.staged_bytes = 0
@@ -479,19 +498,18 @@ class LogTail:
         self.high_watermark = offset
         return True
 
-    def is_flush_due(self) -> bool:
-        """Whether `flush.messages` requires a flush before the last append is acknowledged or read."""
-        return self.log_end_offset - self.recovery_point >= self.flush_messages
+    def advance_durable_end(self, offset: i64) -> None:
+        """Record that everything below `offset` survives a power loss."""
+        assert offset <= self.log_end_offset, "the durable end is past the log end"
+        self.durable_end_offset = max(self.durable_end_offset, offset)
 
     def promised_end(self) -> i64:
-        """The offset up to which this log allows records to be visible: its end, or only the durable part if a flush is due.
+        """The offset below which this replica may acknowledge records and show them to consumers."""
+        return self.durable_end_offset if self.is_synced else self.log_end_offset
 
-        Records found at startup may have been read and acknowledged before the restart, so they are not held back until the next flush,
-        which may come late.
-        """
-        if self.log_end_offset - self.recovery_point < self.flush_messages:
-            return self.log_end_offset
-        return max(self.recovery_point, self.high_watermark, self.found_end_offset)
+    def is_sync_pending(self) -> bool:
+        """Whether the log has records that wait for a round of the journal."""
+        return self.is_synced and self.durable_end_offset < self.log_end_offset
 
     def attach(self, segment: Segment, log_end_offset: i64) -> None:
         """Continue with another segment, or with the same one after a truncation. Nothing may be staged."""
@@ -500,7 +518,7 @@ class LogTail:
         segment.end.mark_written()
         self.log_end_offset = log_end_offset
         self.staged_end_offset = log_end_offset
-        self.found_end_offset = min(self.found_end_offset, log_end_offset)
+        self.durable_end_offset = min(self.durable_end_offset, log_end_offset)
         self.last_write_offset = -1
         self.last_write_position = -1
         self._read_end = (-1, -1)
@@ -539,12 +557,27 @@ class LogTail:
             data = small.getvalue()
             file.append(data)
             self._keep_last_write(data)
+            if self.is_synced:
+                self._add_to_backlog([data], self.staged_bytes)
         else:
-            file.append_gathered(self._all_parts())
+            parts = self._all_parts()
+            file.append_gathered(parts)
             self._keep_last_write(None)
             self.staged_parts = None
+            if self.is_synced:
+                self._add_to_backlog(parts, self.staged_bytes)
         self.staged_small = None
         self.staged_bytes = 0
+
+    def _add_to_backlog(self, written: list[bytes | memoryview] | None, size: i64) -> None:
+        """Call this before the log end offset moves. `written` is None if the bytes were not kept."""
+        backlog = self.backlog
+        assert backlog is not None
+        if self.is_truncated or written is None:
+            self.is_truncated = False
+            backlog.request_segment_sync()
+        else:
+            backlog.add(written, size, self.log_end_offset)
 
     def _keep_bytes(self, frame: bytes, start: i64, size: i64, base_offset: i64, leader_epoch: i64, append_time_ms: i64) -> None:
         small = self.staged_small

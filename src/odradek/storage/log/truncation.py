@@ -64,6 +64,7 @@ class LogTruncation:
 
     def _cut_end(self, offset: int) -> None:
         tail = self._tail
+        self._void_journal_from(offset)
         self._flusher.truncations_count += 1
         self._take_recovery_point_back(offset)
         self._remove_for_good([segment for segment in self._segments if segment.base_offset > offset])
@@ -83,6 +84,12 @@ class LogTruncation:
         if has_later_snapshots:
             self._location.filesystem.fsync_directory(self._location.directory)
 
+    def _void_journal_from(self, offset: int) -> None:
+        self._tail.is_truncated = True
+        backlog = self._tail.backlog
+        if backlog is not None:
+            backlog.before_truncation(offset)
+
     def _has_snapshots_after(self, offset: int) -> bool:
         """The removal of such producer snapshots must be durable. If a power loss restored one, it could be applied to other records."""
         return any(snapshot_offset > offset for snapshot_offset in self._producers.snapshot_offsets)
@@ -94,6 +101,7 @@ class LogTruncation:
 
     def _cut_all(self, offset: int, log_start_offset: int | None, producers: Sequence[ProducerEntry] = ()) -> None:
         tail = self._tail
+        self._void_journal_from(0)
         self._flusher.truncations_count += 1
         self._take_recovery_point_back(offset)
         write_restart_offset(self._location, offset, offset if log_start_offset is None else log_start_offset)

@@ -228,6 +228,7 @@ class LogWriter:
         try:
             self.cut_torn_tail()
             steps()
+            self._location.disk.require_checkpoints()
         except OSError as error:
             if not is_shortage(error):
                 raise self.fail(error) from error
@@ -259,6 +260,7 @@ class LogWriter:
         if self.is_refusing:
             raise NoRoom(f"there was no disk space for the log of {self._location.topic_partition}")
         try:
+            self._location.disk.require_checkpoints()
             self.cut_torn_tail()
             self._segments.active.prepare_appends(self._configuration)
         except OSError as error:
@@ -459,12 +461,25 @@ class LogWriter:
         self._leader_epochs.truncate_from_end(log_end_offset + 1)
         tail.leader_epoch = self._leader_epochs.written_epoch
 
+    def apply_write_caching(self) -> None:
+        """Let the tail's writes wait for the journal, unless the topic opts out or nothing runs the journal's rounds."""
+        tail = self.tail
+        backlog = tail.backlog
+        was_synced = tail.is_synced
+        tail.is_synced = backlog is not None and backlog.directory.on_waiting is not None and not self._configuration.is_write_cached
+        if backlog is None or tail.is_synced == was_synced:
+            return
+        tail.advance_durable_end(min(tail.recovery_point, tail.log_end_offset))
+        # The bytes that the backlog has kept will not reach the log end, once cached writes follow them.
+        if tail.is_sync_pending() or backlog.parts is not None:
+            backlog.request_segment_sync()
+
     def _apply_configuration(self) -> None:
         configuration = self._configuration
         self.tail.is_log_append_time = configuration.message_timestamp_type == TimestampType.LOG_APPEND_TIME
         self.tail.segment_bytes = configuration.segment_bytes
         self.tail.segment_ms = configuration.segment_ms
-        self.tail.flush_messages = configuration.flush_messages
+        self.apply_write_caching()
         if configuration.is_compacted and configuration.max_compaction_lag_ms > 0:
             self.tail.segment_ms = min(configuration.segment_ms, configuration.max_compaction_lag_ms)
 

@@ -39,6 +39,9 @@ class Salvage:
         self._files = salvaged.files
         self._files.update(truncated_files_in(names))
         self._may_add_files = len(self._files) < FILES_MAX
+        self._restored_end = salvaged.restored_end
+        # The journal restores the truncated records below this offset, so they need no copy.
+        self._restored_end_offset = 0
 
     def keep_corrupt_batch(self, segment: Segment, position: int, offset: int) -> bytes | None:
         """Record the invalid batch at `position` for repair, and return its substitute for the scan. None if the log must end there."""
@@ -66,8 +69,9 @@ class Salvage:
 
     def save_tail(self, segment: Segment, position: int, offset: int) -> None:
         """Copy the bytes from `position` on, which are about to be truncated, if they include an intact batch."""
+        self._restored_end_offset = 0 if self._restored_end is None else self._restored_end(offset)
         found = _survey(segment, position, offset)
-        if found is None:
+        if found is None or found.last_offset < self._restored_end_offset:
             return
         is_complete = False
         try:
@@ -82,7 +86,7 @@ class Salvage:
         """Rename the file of a segment that is about to be removed, if it has an intact batch. The caller syncs the directory."""
         found = _survey(segment, 0, segment.base_offset)
         segment.close()
-        if found is None:
+        if found is None or found.last_offset < self._restored_end_offset:
             return
         if self._may_add_files:
             self._location.filesystem.fsync(segment.log.path)

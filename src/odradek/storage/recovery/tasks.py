@@ -26,6 +26,8 @@ from odradek.storage.errors import LegacyBatches, is_shortage
 from odradek.storage.files.delayed_deletions import DelayedDeletions
 from odradek.storage.files.names import LOG_SUFFIX, offset_of
 from odradek.storage.files.open_files import OpenFiles
+from odradek.storage.journal.contents import JournaledLog
+from odradek.storage.journal.replay import fill_gaps, replay
 from odradek.storage.log.location import LogLocation, Salvaged
 from odradek.storage.log.log import Log
 from odradek.storage.recovery.closed_logs import reopened
@@ -78,6 +80,8 @@ class LogToOpen:
     is_foreign: bool = False
     # Its line from the last clean shutdown (`closed_logs`).
     closed: bytes | None = None
+    # Its writes in the journal that a crash has left.
+    journaled: JournaledLog | None = None
     _names: list[str] | None = None
 
     @property
@@ -89,6 +93,9 @@ class LogToOpen:
         if self.closed is None:
             return False
         line, self.closed = self.closed, None
+        if self.journaled is not None:
+            # A power loss can leave the files as they were at that shutdown.
+            return False
         if self.configuration.segment_jitter_ms > 0:
             self.location.rng = random.Random(self.rng_seed)
         loaded = reopened(line, self.location, self.configuration, self.log_start_offset)
@@ -131,9 +138,19 @@ class LogToOpen:
         location.open_files = OpenFiles(location.filesystem, OPEN_FILES_PER_TASK_MAX)
         location.rng = random.Random(self.rng_seed) if self.configuration.segment_jitter_ms > 0 else location.rng
         location.deletions = DelayedDeletions(location.filesystem)
-        salvaged = location.salvaged = Salvaged()
+        opened = self._load(names, control)
+        if self.journaled is not None:
+            if fill_gaps(opened, self.journaled, self.recovery_point):
+                opened.release_files()
+                opened = self._load(None, control)
+            replay(opened, self.journaled)
+        opened.release_files()
+        self._take(opened)
+
+    def _load(self, names: list[str] | None, control: OpeningControl) -> Log:
+        salvaged = self.location.salvaged = Salvaged(restored_end=None if self.journaled is None else self.journaled.restored_end)
         opened = Log.load(
-            location,
+            self.location,
             self.configuration,
             recovery_point=self.recovery_point,
             log_start_offset=self.log_start_offset,
@@ -144,8 +161,7 @@ class LogToOpen:
         )
         # A later step of the recovery may have truncated a corrupt batch.
         opened.damage = tuple(damage for damage in salvaged.damage if damage.end_position <= damage.segment.size)
-        opened.release_files()
-        self._take(opened)
+        return opened
 
     def _take(self, opened: Log) -> None:
         opened.high_watermark = self.high_watermark

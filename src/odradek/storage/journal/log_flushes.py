@@ -1,0 +1,73 @@
+"""Flushes several logs of one directory in one thread. Many logs share one sync of their file system, where the system supports that."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, final
+
+from odradek.base.errors import StorageFailure
+from odradek.storage.directories.log_directory import LogDirectory
+from odradek.storage.log.flush_work import FlushWork, run_all
+
+if TYPE_CHECKING:
+    from odradek.storage.log.log import Log
+
+# Only this many logs keep their files open. The files of the others are opened one at a time.
+LOGS_WITH_OPEN_FILES_MAX: Final = 16
+# Syncing a file system also waits for the writes of other programs, so it is used only where it saves several hundred fsyncs.
+SYNCED_TOGETHER_MIN: Final = 100
+
+
+@final
+class LogFlushes:
+    """Call `add` for each log and `end` on the event loop, and `run` in between in any thread."""
+
+    def __init__(self, directory: LogDirectory) -> None:
+        self._directory = directory
+        self._works: list[tuple[Log, FlushWork]] = []
+        self._log_paths: list[str] = []
+        self._failures: dict[FlushWork, StorageFailure] = {}
+        self._has_run = False
+
+    @property
+    def can_hold_files(self) -> bool:
+        """Whether the next work may keep its files open."""
+        return len(self._works) < LOGS_WITH_OPEN_FILES_MAX
+
+    def add(self, held: Log, work: FlushWork) -> None:
+        self._works.append((held, work))
+        self._log_paths.append(held.directory)
+
+    def run(self) -> None:
+        works = [work for _, work in self._works]
+        try:
+            is_synced = len(works) >= SYNCED_TOGETHER_MIN and self._sync_together()
+        except OSError as error:
+            failure = StorageFailure(f"{self._directory.path} could not be synced: {error}")
+            failure.__cause__ = error
+            self._failures = dict.fromkeys(works, failure)
+        else:
+            self._failures = {} if is_synced else run_all(works)
+        self._has_run = True
+
+    def _sync_together(self) -> bool:
+        directory = self._directory
+        if len(directory.coverable(self._log_paths)) < len(self._log_paths):
+            return False
+        if directory.health is None:
+            directory.sync_all()
+        else:
+            directory.health.call(directory.sync_all, is_sync=True)
+        return True
+
+    def end(self) -> list[Log]:
+        """Apply the outcome, and return the logs that were not flushed. Those are offline, unless their flush can be retried."""
+        failed: list[Log] = []
+        for held, work in self._works:
+            failure = self._failures.get(work)
+            if failure is not None:
+                held.flush_failed(failure)
+            if failure is None and self._has_run:
+                held.end_flush(work)
+            else:
+                failed.append(held)
+        return failed
