@@ -74,6 +74,9 @@ class FakeCoordinator:
         self._refuse()
         return self._response
 
+    async def wait_for_completion(self, key: str) -> None:
+        return
+
     def peek(self, key: str) -> TransactionShard:
         self._refuse()
         return self.shard

@@ -36,6 +36,7 @@ async def add_offsets_partition(
     if index is None:
         return ErrorCode.COORDINATOR_NOT_AVAILABLE
     partitions = frozenset({(GROUP_METADATA_TOPIC, index)})
+    await node.transactions.wait_for_completion(transactional_id)
     try:
         await node.transactions.ask(
             transactional_id,

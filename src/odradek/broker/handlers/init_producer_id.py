@@ -38,6 +38,7 @@ async def handle(node: Node, request: InitProducerIdRequest, context: RequestCon
     if transactional_id == "":
         return _refused(ErrorCode.INVALID_REQUEST)
     await node.auto_topics.ensure(TRANSACTION_STATE_TOPIC, context)
+    await node.transactions.wait_for_completion(transactional_id)
     try:
         fresh_id = await node.transactions.producer_id_for(transactional_id)
         decided = await node.transactions.ask(

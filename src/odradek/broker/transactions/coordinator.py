@@ -16,10 +16,13 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.base.identifiers import NO_PRODUCER_ID
 from odradek.broker.coordinators.lazy import LazyCoordinator
+from odradek.broker.requests.later import Later
+from odradek.broker.transactions.next_transaction import HeldRequest, completion_key
 from odradek.broker.transactions.remote_coordinators import RemoteCoordinators
 from odradek.config.broker import transaction_settings as setting
 from odradek.config.broker.node_settings import NODE_ID
 from odradek.controller.topic_names import TRANSACTION_STATE_TOPIC
+from odradek.coordinator.shard import Moment, Outcome, Refusal, Response, Ticket
 from odradek.records.builder import NO_SEQUENCE
 from odradek.records.compression import Codec
 
@@ -75,6 +78,39 @@ class TransactionCoordinator(LazyCoordinator["TransactionShard"]):
         shard = self.peek_or_none(transactional_id)
         transaction = None if shard is None else shard.get(transactional_id)
         return transaction is not None and transaction.is_epoch_exhausted
+
+    def decide_for_producer(
+        self, transactional_id: str, question: Callable[[TransactionShard, Ticket, Moment], Outcome], then: Callable[[Response], None]
+    ) -> bool:
+        """As `decide`, after a short wait if the id's previous transaction is still completing (`next_transaction`).
+
+        Not for another broker's request, which would delay the markers that follow it on its connection.
+        """
+        if not self._is_completing(transactional_id):
+            return self.decide(transactional_id, question, then)
+
+        def resume() -> None:
+            if not self.decide(transactional_id, question, then):
+                then(Refusal(self.why_inactive(transactional_id)))
+
+        self._hold(transactional_id, resume)
+        return True
+
+    async def wait_for_completion(self, transactional_id: str) -> None:
+        """The wait of `decide_for_producer`, for a handler that calls `ask`."""
+        if self._is_completing(transactional_id):
+            resumed: Later[None] = Later()
+            self._hold(transactional_id, lambda: resumed.give(None))
+            await resumed
+
+    def _is_completing(self, transactional_id: str) -> bool:
+        shard = self.peek_or_none(transactional_id)
+        return shard is not None and shard.is_completing(transactional_id)
+
+    def _hold(self, transactional_id: str, resume: Callable[[], None]) -> None:
+        parts = self._parts
+        deadline_ms = parts.clock.monotonic_ms() + parts.configuration[setting.ADD_PARTITIONS_TO_TXN_RETRY_BACKOFF_MAX_MS]
+        parts.purgatory.park(HeldRequest(resume), (completion_key(transactional_id),), deadline_ms)
 
     def expect_next_step(self) -> None:
         """Hint that a producer is mid-transaction and will send its next request as soon as it has this response."""
@@ -153,7 +189,7 @@ class TransactionCoordinator(LazyCoordinator["TransactionShard"]):
             runner_parts,
             parts.tasks,
             parts.loop.call_later,
-            TransactionEffects(self._producer_ids, parts.appends, self.markers, self.spawn).perform,
+            TransactionEffects(self._producer_ids, parts.appends, parts.purgatory, self.markers, self.spawn).perform,
         )
 
     def spawn(self, work: Coroutine[None, None, None]) -> None:

@@ -62,7 +62,7 @@ class EndTxnPath(FramePath):
             return False
         producer = (int(asked.producer_id), int(asked.producer_epoch))
         response = DeferredResponse(connection, api_keys.END_TXN, lambda response: encode_end_response(request, response))
-        is_taken = self._transactions.decide(
+        is_taken = self._transactions.decide_for_producer(
             name,
             lambda shard, ticket, now: shard.end(
                 ticket,
@@ -119,7 +119,7 @@ class AddPartitionsToTxnPath(FramePath):
         partitions = request.partitions()
         self._transactions.expect_next_step()
         response = DeferredResponse(connection, api_keys.ADD_PARTITIONS_TO_TXN, lambda response: encode_join_response(request, response))
-        is_taken = self._transactions.decide(
+        is_taken = self._transactions.decide_for_producer(
             asked.transactional_id,
             lambda shard, ticket, now: shard.add_partitions(ticket, asked.transactional_id, producer, partitions, OLD_CLIENT_VERSION, now),
             response.give,

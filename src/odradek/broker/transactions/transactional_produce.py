@@ -99,7 +99,7 @@ class TransactionalProduce(TransactionGate):
             else:
                 _decide(connection, frame, data, produce, code)
 
-        if not self._transactions.decide(
+        if not self._transactions.decide_for_producer(
             transactional_id,
             lambda shard, ticket, now: shard.add_partitions(ticket, transactional_id, producer, names, CLIENT_VERSION, now),
             go_on,

@@ -269,6 +269,11 @@ class TransactionShard:
             return Outcome()
         return self._put(due.ended.completed(now.wall_ms), [])
 
+    def is_completing(self, transactional_id: str) -> bool:
+        """Whether the id's transaction has ended, and waits for its markers."""
+        transaction = self._transactions.get(transactional_id)
+        return transaction is not None and transaction.state in PREPARED
+
     def is_ending(self, due: MarkersDue) -> bool:
         """Whether the markers belong to the currently prepared transaction rather than an earlier one."""
         return self._transactions.get(due.transactional_id) is due.ended
