@@ -121,6 +121,7 @@ CALLBACKS: Final[Mapping[str, Failure]] = {
     "broker.quorum.disk_work.do": Failure(AGAIN, "nothing: a disk error stops the node at the controller's next step"),
     "broker.quorum.raft_peers.send": Failure(GIVEN_UP, "one request to another controller, which the replica sends again"),
     "broker.access.metered_path.keep": Failure(GIVEN_UP, "one connection of a throttled client"),
+    "broker.authentication.sasl_gate._schedule_credential_check": Failure(GIVEN_UP, "one session outlasts a change of its credential"),
     "broker.authentication.sasl_gate._turn_away": Failure(GIVEN_UP, "one connection of a client that failed authentication"),
     "broker.authentication.sasl_gate.on_login_frame": Failure(GIVEN_UP, "one authentication that waits for a signing key times out"),
     "net.hedging.hedged": Failure(RAISED, "one fetch of the metadata log, which is sent again"),
