@@ -322,3 +322,39 @@ def test_platform_continues_on_three_nodes_after_its_folder_is_deleted(tmp_path,
         assert {job: drill.done_jobs()[job] for job in done_early} == done_early
         drill.wait_for_point()
         assert len(list(drill.bucket.glob("*/*"))) == 2
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+def test_source_gets_its_password_again_after_a_restore_without_the_secret(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    monkeypatch.chdir(tmp_path)
+    password = "the-databases-password"
+    with ExitStack() as stack:
+        drill = Drill(tmp_path, stack.enter_context(DatabaseServer("postgresql")), random.Random(1))
+        lost, restored = (stack.enter_context(Platform(tmp_path, name, 1)) for name in ("lost", "restored"))
+        stack.callback(os.umask, os.umask(0o022))
+        with drill.connect() as connection:
+            connection.execute("CREATE TABLE orders (id int PRIMARY KEY)")
+        url = f"postgresql://{drill.database.user}:{password}@127.0.0.1:{drill.database.port}/postgres"
+        create = f"CREATE OR REPLACE SOURCE shop FROM '{url}'"
+
+        def has_password(platform):
+            configs = [value for key, value in platform.committed("connect-configs") if key.startswith("connector-")]
+            return password in configs[-1]
+
+        lost.start("--secure", "--backup-to", drill.bucket)
+        lost.run("sql", "-e", create)
+        wait_until(lambda: has_password(lost), "the connector")
+        lost.process.stop()
+        assert files_containing(drill.bucket, password) == []
+
+        output_of("backup", "restore", str(drill.bucket), "--data", str(restored.data), "--new-secret")
+        restored.start()
+        assert not has_password(restored)
+        restored.run("sql", "-e", create)
+        wait_until(lambda: has_password(restored), "the password")
+        with drill.connect() as connection:
+            connection.execute("INSERT INTO orders VALUES (4711)")
+        query = "odradek sql -e 'SELECT id FROM shop.orders' --context restored"
+        wait_until(lambda: "4711" in run_line(query).out, "the new row", timeout_s=WAIT_S)

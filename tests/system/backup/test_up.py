@@ -6,6 +6,7 @@ import shutil
 import signal
 import stat
 import time
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -14,6 +15,8 @@ import zstandard
 from benchmarks.brokers.processes import process_tree
 from odradek.backup.format import PREFIX
 from odradek.cli.node.security_folder import current_secret, security_folder_of
+from tests.backup.test_restore_command import PROPERTIES
+from tests.broker.standby.test_security import AUTHORIZER
 from tests.support.odradek_node import free_port
 from tests.support.polling import wait_until
 from tests.support.regions import Process, Region, odradek
@@ -94,7 +97,9 @@ def test_wrong_option_is_rejected_before_anything_is_written(tmp_path, words, er
     assert list(tmp_path.iterdir()) == []
 
 
-def test_secured_backup_needs_an_administrator_has_no_secret_and_survives_a_rotation(tmp_path):
+def test_secured_backup_needs_an_administrator_has_no_secret_and_survives_a_rotation(tmp_path, request):
+    # A secured restore changes the umask.
+    request.addfinalizer(partial(os.umask, os.umask(0o022)))
     bucket = tmp_path / "bucket"
     with Region(tmp_path, "east") as east:
         east.start("--secure", "--backup-to", "bucket")
@@ -174,6 +179,11 @@ def test_secured_backup_needs_an_administrator_has_no_secret_and_survives_a_rota
     for name, point in (("latest", "latest"), ("earlier", f"@{before_rotation_ms}")):
         assert run_line(f"{restore} {name} --at {point} --secret east.security/cluster.secret").code == 0
         assert b"databases-password" in next((tmp_path / name).rglob("configs-0/*.log")).read_bytes()
+    (tmp_path / "server.properties").write_text(f"{PROPERTIES}authorizer.class.name={AUTHORIZER}\n")
+    configured = "odradek backup restore bucket --rehearse -c server.properties"
+    assert "lacks their key" in run_line(configured).err
+    assert run_line(f"{configured} --secret east.security/cluster.secret").code == 0
+    assert b"databases-password" in next((tmp_path / "logs").rglob("configs-0/*.log")).read_bytes()
     assert "in place of their passwords" in run_line(f"{restore} lost --new-secret").out
     assert b'"connection.password": "[hidden]"' in next((tmp_path / "lost").rglob("configs-0/*.log")).read_bytes()
 
