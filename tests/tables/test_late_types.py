@@ -37,7 +37,7 @@ def test_field_gets_its_type_from_its_first_value(tmp_path, caplog):
 
 
 def test_misfit_is_null_counted_and_logged(tmp_path, caplog):
-    odd = {"id": 2, "lines": [{"sku": "b", "price": 10.5}, {"sku": "c", "price": 3.0}]}
+    odd = {"id": 2, "lines": [{"sku": "b", "price": "n/a"}, {"sku": "c", "price": 3.0}]}
     table, rows = committed(tmp_path, {"id": 1, "lines": [{"sku": "a", "price": 10}]}, odd, odd)
     assert rows["value"][2].as_py() == {"id": 2, "lines": [{"sku": "b", "price": None}, {"sku": "c", "price": 3}]}
     assert json.loads(rows["value_bytes"][2].as_py()) == odd

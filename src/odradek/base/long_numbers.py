@@ -39,6 +39,20 @@ def _number(text: str) -> float:
     return found
 
 
+def double_or_long(text: str) -> float:
+    """Parse a number to choose its column. C's `%.17g` prints a double with more digits than Python, as in 0.10000000000000001."""
+    number = _number(text)
+    return float(number) if type(number) is LongNumber and Decimal(f"{float(number):.17g}") == Decimal(text) else number
+
+
+def is_exact_double(integer: int) -> bool:
+    return integer.bit_length() <= 1023 and float(integer) == integer
+
+
+def has_long_number(value: Any) -> bool:
+    return bool(replaced(value, str) != value)
+
+
 _DECODER: Final = json.JSONDecoder(parse_float=_number)
 
 

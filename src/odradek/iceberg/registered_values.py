@@ -141,6 +141,13 @@ class RegisteredValues:
         misfits += found
         return with_originals(rows, raw)
 
+    def misfit_values(self, topic: str, layout: Layout, raw: pa.Table, arranged: pa.Table) -> list[bytes]:
+        """Like `layout.misfit_values`, with JSON in place of the registry's formats."""
+        if not layout.has_json_fields or not len(misfits := raw.filter(arranged.column(ORIGINALS).is_valid())):
+            return []
+        values: list[bytes] = self.as_json(topic, misfits, layout.value).column(VALUE).to_pylist()
+        return values
+
     def as_json(self, topic: str, raw: pa.Table, column: pa.DataType | None = None, *, may_grow: bool = False) -> pa.Table:
         """Return the raw table with each registry-encoded value replaced by JSON."""
         # A new table needs a new reader, which finds the latest version.

@@ -35,6 +35,7 @@ from odradek.iceberg.keyed_records import KeyedRecords
 from odradek.iceberg.registered_values import RegisteredValues
 from odradek.iceberg.table_history import TableHistory
 from odradek.iceberg.undecoded_values import has_schema_ids
+from odradek.iceberg.wider_columns import WiderColumns
 from odradek.tables.copy_audit import EXACT_PROPERTY, TAG, VERSIONS_PROPERTY, WARNING_PROPERTY, CopyAudit
 from odradek.tables.iceberg_table import DECODES_KEYS_PROPERTY, IcebergTable, TableOwner, with_storable_timestamps
 from odradek.tables.layout import Form, Layout, misfits_text
@@ -103,6 +104,7 @@ class TopicKeeping:
         self._report = report
         self._completeness = TableCompleteness(admin, topic, wall_clock_ms) if table.is_keyed else None
         self._maintenance = Maintenance()
+        self._wider_columns = WiderColumns(table, lambda: report({}))
         self._has_one_partition = False
         if table.is_keyed:
             table.defaults[DECODES_KEYS_PROPERTY] = str(values is not None).lower()
@@ -232,12 +234,11 @@ class TopicKeeping:
         # The warning of a table that has been dropped does not apply to its successor.
         self._table.defaults.pop(UNDECODED_PROPERTY, None)
         layout = self._layout(tables) if keyed is None else self._followed(self._layout(tables), keyed)
-        if self._values is not None:
-            rows = self._values.arranged(self._topic, layout, raw, may_grow=True, misfits=misfits)
-        elif layout.typed or self._form is Form.SCHEMA:
+        if self._values is None and (layout.typed or self._form is Form.SCHEMA):
             raise OdradekError("column types from schemas need a registry: set odradek.iceberg.registry")
-        else:
-            rows = layout.arranged(raw, may_grow=True, misfits=misfits)
+        # The columns of change events follow the types of their source table instead.
+        rows = self._arranged(layout, raw, misfits, may_widen=keyed is None or keyed.upserts.audit is None)
+        if self._values is None:
             self._warn_of_undecoded(raw, layout)
         self._report({})
         if keyed is not None:
@@ -259,6 +260,18 @@ class TopicKeeping:
                 },
             )
         self._report({"topic": self._topic, "misfits": misfits.total(), "unapplied": self._warn_of_unapplied(keyed) if keyed else 0})
+
+    def _arranged(self, layout: Layout, raw: pa.Table, misfits: Counter[str], *, may_widen: bool) -> pa.Table:
+        values, found = self._values, Counter[str]()
+        arrange = layout.arranged if values is None else partial(values.arranged, self._topic, layout)
+        rows = arrange(raw, may_grow=True, misfits=found)
+        if may_widen and found:
+            grown = Layout.of_schema(rows.schema)
+            unfit = grown.misfit_values(rows) if values is None else values.misfit_values(self._topic, grown, raw, rows)
+            if (wider := self._wider_columns.widened(grown, unfit)) != grown:
+                return self._arranged(wider, raw, misfits, may_widen=True)
+        misfits += found
+        return rows
 
     def _warn_of_undecoded(self, raw: pa.Table, layout: Layout) -> None:
         """Call this before the commit, so that no table has such values without the warning. In a struct column, they are misfits."""

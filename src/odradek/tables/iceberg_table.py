@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final, Protocol, final
 
@@ -18,13 +18,14 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyarrow import fs
 from pyiceberg.catalog import Catalog, load_catalog
-from pyiceberg.exceptions import CommitFailedException, CommitStateUnknownException, ForbiddenError, NoSuchTableError
+from pyiceberg.exceptions import CommitFailedException, CommitStateUnknownException, ForbiddenError, NoSuchTableError, ValidationError
 from pyiceberg.io.pyarrow import schema_to_pyarrow
 from pyiceberg.table import Table
 from pyiceberg.table.update import SetPropertiesUpdate
 
 from odradek.base.errors import OdradekError
 from odradek.tables.catalog import CATALOG_NAME, LOCAL_SCHEME
+from odradek.tables.column_rewrite import rewrite_fields
 from odradek.tables.data_files import write_rows
 from odradek.tables.destination import S3_ATTEMPTS_MAX
 from odradek.tables.durable_file_io import DURABLE_IO_PROPERTIES
@@ -169,7 +170,7 @@ class IcebergTable:
             OffsetsMoved: one of these partitions is no longer at its expected position.
             AnotherTopic: the table belongs to another topic.
         """
-        rows = with_storable_timestamps(rows)
+        rows, planned = with_storable_timestamps(rows), self.layout
         for _ in range(ATTEMPTS_MAX):
             table = self.table or self._created(rows.schema)
             known = self._checked_positions(table)
@@ -187,10 +188,23 @@ class IcebergTable:
                 # A schema change also refreshes the table, so the positions have to be checked again.
                 if not self._add_columns(table, rows.schema) and self._commit(table, rows, positions, misfits_count, upserts):
                     return
+            except ValidationError as error:
+                if self.layout == planned:
+                    raise
+                raise OffsetsMoved(f"another writer has changed the column types of {self._name}") from error
             except CommitFailedException, CommitStateUnknownException:
                 # The refreshed offsets show whether a commit with an unknown outcome succeeded.
                 table.refresh()
         raise CommitFailedException(f"{ATTEMPTS_MAX} commits to {self._name} in a row lost to other writers")
+
+    def widen(self, fields: Sequence[pa.Field], on_progress: Callable[[], None]) -> None:
+        """Give these fields of an existing table's `value` their new types. Raises CannotRewrite, and as `append`."""
+        assert self.table is not None, "the table exists"
+        self._checked_positions(self.table)
+        try:
+            rewrite_fields(self.table, fields, on_progress)
+        except CommitFailedException as error:
+            raise OffsetsMoved(str(error)) from error
 
     def move(self, expected: Mapping[int, LogPosition], positions: Mapping[int, LogPosition]) -> None:
         """Change positions of an existing table without adding rows. Raises as `append`."""

@@ -20,8 +20,11 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyarrow import json as arrow_json
 
+from odradek.base import long_numbers
+from odradek.base.long_numbers import LongNumber
 from odradek.tables.column_names import without_clashes
 from odradek.tables.json_limits import BIG_DIGITS, BIG_LIMIT, DEPTH_MAX, FIELDS_MAX, INT64_MAX, INT64_MIN, type_of_objects
+from odradek.tables.rounded_numbers import EXACT_DOUBLE_LIMIT, has_only_exact_doubles, has_rounded_numbers
 from odradek.tables.text_columns import text_reader
 from odradek.values.model import NULL, Field, Type
 
@@ -37,8 +40,6 @@ GROWTH_SAMPLE_MAX: Final = 10_000
 # This many values are searched for null fields that have no column.
 _NULLS_SAMPLE_MAX: Final = 20
 _WRAPPED_FIELD: Final = "value"
-# From here on, a double cannot hold every integer.
-_EXACT_DOUBLE_LIMIT: Final = float(1 << 53)
 
 
 class Misfit(Exception):
@@ -51,8 +52,9 @@ def parsed_object(encoded: bytes) -> dict[str, object]:
     Raises:
         Misfit: the data is not a JSON object.
     """
+    parse_float = long_numbers.double_or_long if long_numbers.may_have_long_numbers(encoded) else None
     try:
-        value = json.loads(encoded.decode(), parse_constant=_refuse_constant)
+        value = json.loads(encoded.decode(), parse_float=parse_float, parse_constant=_refuse_constant)
     except (ValueError, RecursionError) as error:
         raise Misfit("it is not JSON") from error
     if not isinstance(value, dict):
@@ -101,10 +103,10 @@ def arrow_type(inferred: Type) -> pa.DataType:
     return pa.list_(arrow_type(inferred.item)) if inferred.kind == "list" else _SCALAR_TYPES.get(inferred.kind, pa.string())
 
 
-def grown_type(column_type: pa.DataType, objects: Iterable[dict[str, object]]) -> pa.DataType:
+def grown_type(column_type: pa.DataType, objects: Iterable[dict[str, object]], *, ignores_case: bool = True) -> pa.DataType:
     """The struct type with the additional fields of these objects. Existing fields keep their types.
 
-    Only Iceberg tables grow, so a name that differs from another only in case is not added.
+    With `ignores_case`, as in Iceberg, a name that differs from another only in case is not added.
     """
     seen: Counter[str | None] = Counter()
     paths: list[str | None] = []
@@ -117,7 +119,7 @@ def grown_type(column_type: pa.DataType, objects: Iterable[dict[str, object]]) -
             sample.append(_new_parts(one, column_type))
         if len(sample) >= GROWTH_SAMPLE_MAX:
             break
-    return without_clashes(_with_new_fields(column_type, _with_values(type_of_objects(sample))), column_type, ignores_case=True)
+    return without_clashes(_with_new_fields(column_type, _with_values(type_of_objects(sample))), column_type, ignores_case=ignores_case)
 
 
 def _new_parts(value: object, column_type: pa.DataType) -> object:
@@ -172,6 +174,8 @@ def _parsed_together(values: pa.Array, parsed_type: pa.DataType, column_type: pa
     """Parse all values with Arrow. Returns None if any of them does not fit."""
     if not len(values):
         return pa.array([], column_type)
+    if _has_doubles(column_type) and has_rounded_numbers(values):
+        return None
     try:
         # Wrapping each value in an object makes it yield exactly one row or an error, so rows cannot shift.
         lines = pc.binary_join_element_wise(f'{{"{_WRAPPED_FIELD}":', values.cast(pa.string()), "}\n", "")
@@ -191,7 +195,8 @@ def _parsed_together(values: pa.Array, parsed_type: pa.DataType, column_type: pa
         column.validate(full=True)
     except pa.ArrowException:
         return None
-    return column if len(column) == len(values) and not column.null_count and _is_exact(column) else None
+    # Arrow accepts NaN and the infinities, although JSON does not.
+    return column if len(column) == len(values) and not column.null_count and has_only_exact_doubles(column) else None
 
 
 def _parsed_as(column_type: pa.DataType) -> pa.DataType:
@@ -220,13 +225,10 @@ def _has_usual_times(parsed: pa.Array, column_type: pa.DataType) -> bool:
     return bool(pc.all(pc.match_substring_regex(parsed, pattern), min_count=0).as_py())
 
 
-def _is_exact(column: pa.Array) -> bool:
-    """Whether no double in it can be a rounded integer, NaN or infinite. Arrow accepts the last two, although JSON does not."""
-    if pa.types.is_struct(column.type):
-        return all(map(_is_exact, column.flatten()))
-    if pa.types.is_list(column.type):
-        return _is_exact(column.flatten())
-    return not pa.types.is_floating(column.type) or bool(pc.all(pc.less(pc.abs(column), _EXACT_DOUBLE_LIMIT), min_count=0).as_py())
+def _has_doubles(column_type: pa.DataType) -> bool:
+    if pa.types.is_struct(column_type):
+        return any(_has_doubles(field.type) for field in column_type)
+    return _has_doubles(column_type.value_type) if pa.types.is_list(column_type) else bool(pa.types.is_floating(column_type))
 
 
 def _parsed_one_by_one(values: pa.Array, column_type: pa.DataType, misfits: Counter[str] | None = None) -> tuple[pa.Array, pa.Array]:
@@ -275,7 +277,7 @@ def _converter(column_type: pa.DataType, on_misfit: OnMisfit | None, path: str) 
     if pa.types.is_integer(column_type):
         return _whole
     if (read_text := text_reader(column_type)) is not None:
-        return partial(_typed_text, read_text)
+        return partial(_decimal if pa.types.is_decimal(column_type) else _typed_text, read_text)
     if pa.types.is_decimal(column_type):
         return _big
     return _number if pa.types.is_floating(column_type) else _text
@@ -324,7 +326,7 @@ def _boolean(value: object) -> object:
 def _whole(value: object) -> object:
     if value is None or (isinstance(value, int) and not isinstance(value, bool) and INT64_MIN <= value <= INT64_MAX):
         return value
-    if isinstance(value, float) and value.is_integer() and abs(value) < _EXACT_DOUBLE_LIMIT:
+    if type(value) is float and value.is_integer() and abs(value) < EXACT_DOUBLE_LIMIT:
         return int(value)
     raise Misfit("its column expects an integer")
 
@@ -346,10 +348,15 @@ def _typed_text(read: Callable[[str], object], value: object) -> object:
     raise Misfit("its column expects the text of a date, a timestamp or a decimal")
 
 
+def _decimal(read: Callable[[str], object], value: object) -> object:
+    is_number = isinstance(value, int | float) and not isinstance(value, bool)
+    return _typed_text(read, str(value) if is_number else value)
+
+
 def _number(value: object) -> object:
     if value is None:
         return None
-    if isinstance(value, int | float) and not isinstance(value, bool):
+    if isinstance(value, int | float) and not isinstance(value, bool | LongNumber):
         with suppress(OverflowError):
             if (number := float(value)) == value and math.isfinite(number):
                 return number
@@ -360,7 +367,10 @@ def _text(value: object) -> object:
     if value is None:
         return None
     try:
-        text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False, allow_nan=False)
+        if long_numbers.has_long_number(value):
+            text = long_numbers.dumps(value)
+        else:
+            text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False, allow_nan=False)
         text.encode()
     except (ValueError, RecursionError) as error:
         raise Misfit("it has an unpaired surrogate or a number beyond the range of a double, or is nested too deeply") from error

@@ -20,6 +20,7 @@ from odradek.tables.column_names import without_clashes
 from odradek.tables.json_values import grown_type, json_objects, struct_column, struct_type
 from odradek.tables.record_columns import RAW_SCHEMA
 from odradek.tables.text_columns import with_text_types
+from odradek.tables.wider_types import wider_struct
 from odradek.values.decimal_header import DECIMALS_HEADER, parse_headers
 from odradek.values.inference import integer_format
 
@@ -145,6 +146,22 @@ class Layout:
             return self
         misfits = arranged.column("value" + _BYTES_SUFFIX).drop_null()
         return replace(self, value=grown_type(self.value, json_objects(one.as_py() for one in misfits)))
+
+    @property
+    def has_json_fields(self) -> bool:
+        return pa.types.is_struct(self.value) and "value" not in self.typed
+
+    def misfit_values(self, arranged: pa.Table) -> list[bytes]:
+        """The values that do not fit columns which were inferred from JSON."""
+        return _present([arranged], "value" + _BYTES_SUFFIX) if self.has_json_fields else []
+
+    def widened(self, misfits: Sequence[bytes], *, allows_text: bool, adds_fields: bool = False) -> Self:
+        """Return this layout with the types that its `misfit_values` need. See `wider_struct`."""
+        if not misfits:
+            return self
+        objects = list(json_objects(misfits))
+        value = grown_type(self.value, objects, ignores_case=False) if adds_fields else self.value
+        return replace(self, value=wider_struct(value, objects, allows_text=allows_text))
 
 
 def misfit_count(table: pa.Table) -> int:

@@ -32,6 +32,7 @@ from pyiceberg.table.update import (
     AssertTableUUID,
     SetPropertiesUpdate,
     SetSnapshotRefUpdate,
+    TableRequirement,
     TableUpdate,
 )
 from pyiceberg.utils.properties import property_as_bool, property_as_int
@@ -66,6 +67,9 @@ class FileChanges:
     obsolete_paths: list[str] = field(default_factory=list)
     # Whether a rejected attempt to commit these files may have succeeded all the same, or still can.
     is_in_doubt: bool = False
+    # A change of the schema that belongs to the same commit.
+    updates: Sequence[TableUpdate] = ()
+    requirements: Sequence[TableRequirement] = ()
 
     @property
     def operation(self) -> Operation:
@@ -101,9 +105,14 @@ def commit_snapshot(table: Table, changes: FileChanges, summary: Mapping[str, st
     branch = metadata.refs.get(MAIN_BRANCH)
     retention = {name: getattr(branch, name, None) for name in ("max_ref_age_ms", "max_snapshot_age_ms", "min_snapshots_to_keep")}
     head = SetSnapshotRefUpdate(ref_name=MAIN_BRANCH, type=SnapshotRefType.BRANCH, snapshot_id=snapshot_id, **retention)
-    updates = [AddSnapshotUpdate(snapshot=snapshot), head, SetPropertiesUpdate(updates={**properties, **changes.properties})]
+    updates = [
+        *changes.updates,
+        AddSnapshotUpdate(snapshot=snapshot),
+        head,
+        SetPropertiesUpdate(updates={**properties, **changes.properties}),
+    ]
     # A request that a proxy has repeated conflicts with its own first attempt.
-    if commit_updates(table, updates) or table.snapshot_by_id(snapshot_id) is not None:
+    if commit_updates(table, updates, changes.requirements) or table.snapshot_by_id(snapshot_id) is not None:
         delete_files(table, changes.obsolete_paths)
         return True
     # The other attempt may also be in flight. It cannot succeed once another snapshot has taken its sequence number.
@@ -114,13 +123,13 @@ def commit_snapshot(table: Table, changes: FileChanges, summary: Mapping[str, st
     return False
 
 
-def commit_updates(table: Table, updates: Sequence[TableUpdate]) -> bool:
+def commit_updates(table: Table, updates: Sequence[TableUpdate], requirements: Sequence[TableRequirement] = ()) -> bool:
     """Commit unless a branch or tag has moved. `table` is current afterwards in both cases."""
     before = table.metadata
     heads = {MAIN_BRANCH: None} | {name: ref.snapshot_id for name, ref in before.refs.items()}
     required = (AssertTableUUID(uuid=before.table_uuid), *(AssertRefSnapshotId(ref=name, snapshot_id=one) for name, one in heads.items()))
     try:
-        response = table.catalog.commit_table(table, required, tuple(updates))
+        response = table.catalog.commit_table(table, (*required, *requirements), tuple(updates))
     except CommitFailedException:
         table.refresh()
         return False

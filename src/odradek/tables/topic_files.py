@@ -47,7 +47,8 @@ class TopicFiles:
         self._open: ParquetFile | None = None
         self._partition: int | None = None
         self._position = LogPosition(0)
-        self.files_count = 0
+        self._finished: list[Destination] = []
+        self._file = destination
         self.bytes_written = 0
         if destination.is_file:
             # An empty topic still produces a file.
@@ -56,6 +57,10 @@ class TopicFiles:
             make_directories(Path(destination.path))
         else:
             destination.filesystem.create_dir(destination.path)
+
+    @property
+    def files_count(self) -> int:
+        return len(self._finished)
 
     def write(self, partition: int, first_offset: int, next_offset: int, table: pa.Table, batches: bytes = b"") -> None:
         """Add the records of a partition from `first_offset` to before `next_offset`; there can be fewer than that, or none.
@@ -66,7 +71,8 @@ class TopicFiles:
         if not self._destination.is_file and (partition != self._partition or (self._open and self._open.size >= FILE_BYTES_MAX)):
             self._finish_file()
             name = f"{self._topic}-{partition}-{first_offset:020}{TABLE_SUFFIX}"
-            self._open = ParquetFile(self._destination.below(name), self._schema)
+            self._file = self._destination.below(name)
+            self._open = ParquetFile(self._file, self._schema)
         assert self._open is not None
         self._partition, self._position = partition, before.after(batches, next_offset)
         self._open.write(table)
@@ -81,6 +87,13 @@ class TopicFiles:
             self._open.abandon()
             self._open = None
 
+    def discard(self) -> None:
+        """Delete all files of this writer, the latest first, so that an interruption leaves a directory that can be resumed."""
+        self.abandon()
+        while self._finished:
+            file = self._finished.pop()
+            file.filesystem.delete_file(file.path)
+
     def _finish_file(self) -> None:
         if self._open is None:
             return
@@ -91,7 +104,7 @@ class TopicFiles:
             if self._history_at is not None and self._partition is not None:
                 notes[HISTORY_NOTE] = self._history_at(self._partition, self._position.next_offset)
         self.bytes_written += self._open.finish(notes)
-        self.files_count += 1
+        self._finished.append(self._file)
         self._open = None
 
 

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import random
 import subprocess
 import sys
 from collections.abc import Iterator
+from decimal import Decimal
 from pathlib import Path
 
 import pytest
@@ -13,6 +15,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.install_hint import install_command
 from odradek.cli.problems import ExitCode
 from odradek.cli.topic import export as topic_export
+from odradek.cli.topic import export_run
 from odradek.records.builder import encode_batch
 from odradek.records.compression import Codec
 from odradek.records.record import Header, Record
@@ -23,7 +26,9 @@ from odradek.serde.registry_client import RegistryClient
 from tests.cli.conftest import Shell
 from tests.connect import clickhouse_engine
 from tests.registry.registry_server import RegistryServer
+from tests.sampling import random_seed
 from tests.support.cluster_work import ClusterWork
+from tests.support.json_numbers import KINDS, exact, numbers
 from tests.support.node_in_process import NodeInProcess
 from tests.support.raw_produce import produce
 
@@ -244,3 +249,49 @@ def test_fields_of_values_with_a_schema_become_columns(
         (None, None, b"\0not one"),
         (None, None, b"none"),
     ]
+
+
+@pytest.fixture
+def small_sample(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(export_run, "SAMPLE_RECORDS_MAX", 1)
+
+
+@pytest.mark.usefixtures("small_sample")
+@pytest.mark.parametrize("name", ["orders.parquet", "orders"])
+def test_export_starts_again_with_wider_columns(shell: Shell, work: ClusterWork, tmp_path: Path, name: str) -> None:
+    topic, usual = f"wider-{name}", b'{"amount": 1, "n": 2}'
+    work.create_topic(topic, 2)
+    write(work, topic, 0, usual, usual)
+    write(work, topic, 1, usual, b'{"amount": 19.99, "late": {"x": 1.234567890123456789}}', b'{"n": "n/a"}', usual)
+
+    exported = shell("topic", "export", topic, "--to", str(tmp_path / name), "-o", "json")
+
+    assert (exported.code, exported.rows[0]["records"], "null" in exported.err) == (ExitCode.DONE, 6, False)
+    rows = duckdb.sql(f"select value.* from '{tmp_path}/**/*.parquet' order by partition, \"offset\"").fetchall()
+    assert rows == [*[(1, "2", None)] * 3, (19.99, None, {"x": Decimal("1.234567890123456789")}), (None, "n/a", None), (1, "2", None)]
+
+
+@pytest.mark.usefixtures("small_sample")
+def test_generated_numbers_keep_their_values(shell: Shell, work: ClusterWork, topic: str, tmp_path: Path) -> None:
+    rng = random.Random(random_seed())
+    columns = [[text for kind in rng.sample(sorted(KINDS), 4) for text in numbers(rng, kind, 2)] for _ in range(40)]
+    for row in zip(*columns, strict=True):
+        write(work, topic, 0, ("{" + ",".join(f'"c{index}":{text}' for index, text in enumerate(row)) + "}").encode())
+
+    assert shell("topic", "export", topic, "--to", str(tmp_path / "all.parquet")).code == ExitCode.DONE
+
+    rows = duckdb.sql(f"select value.* from '{tmp_path}/all.parquet' order by \"offset\"").fetchall()
+    assert [list(map(exact, column)) for column in zip(*rows, strict=True)] == [list(map(Decimal, texts)) for texts in columns]
+
+
+def test_resumed_export_fails_if_it_needs_other_columns(shell: Shell, work: ClusterWork, topic: str, tmp_path: Path) -> None:
+    write(work, topic, 0, b'{"amount": 1}')
+    shell("topic", "export", topic, "--to", str(tmp_path / "first"))
+    write(work, topic, 0, b'{"amount": 19.99}')
+
+    resumed = shell("topic", "export", topic, "--to", str(tmp_path / "first"), "--resume")
+
+    assert (resumed.code, "lack: amount (double)" in resumed.err) == (ExitCode.REFUSED, True)
+    assert duckdb.sql(f"select value.amount from '{tmp_path}/first/*.parquet'").fetchall() == [(1,)]
+    shell("topic", "export", topic, "--to", str(tmp_path / "second"))
+    assert duckdb.sql(f"select value.amount from '{tmp_path}/second/*.parquet'").fetchall() == [(1,), (19.99,)]

@@ -48,6 +48,7 @@ SAMPLE_PARTITIONS_MAX: Final = 8
 SAMPLE_RECORDS_MAX: Final = 1_000
 SAMPLE_FETCH_BYTES: Final = 256 << 10
 MISFIT_PATHS_MAX: Final = 1_000
+_CHANGED_LENGTH_MAX: Final = 500
 
 Ranges = Mapping[TopicPartition, OffsetRange]
 
@@ -147,11 +148,16 @@ async def _exported(
         sampler = PartitionReader(admin.requester, timeout_s, isolation_level, fetch_bytes_max=SAMPLE_FETCH_BYTES)
         layout = await _layout(options, sampler, ranges, values)
     _check_typed(options, layout, values, is_resumed=is_resumed, is_empty=not any(ranges.values()))
-    figures = _Figures(sum(map(len, ranges.values())))
-    plan = ReadingPlan(ranges)
     try:
-        writer = _Writer(TopicFiles(target, options.topic, layout.schema, history.at), options.topic, layout, figures, values)
-        await _written(reader, plan, writer, window, history)
+        while True:
+            figures, plan = _Figures(sum(map(len, ranges.values()))), ReadingPlan(ranges)
+            files = TopicFiles(target, options.topic, layout.schema, history.at)
+            writer = _Writer(files, options.topic, layout, figures, values, is_resumed=is_resumed)
+            await _written(reader, plan, writer, window, history)
+            if writer.layout == layout:
+                break
+            layout = writer.layout
+            print("note: some records need other columns than the sample, so the export starts again", file=sys.stderr)
     except ClientError:
         # A timeout of the client is an OSError too, and is not caused by the destination.
         raise
@@ -159,7 +165,6 @@ async def _exported(
         raise CommandFailed(f"{options.to} cannot be written: {error}") from error
     except CorruptRecords as error:
         raise CommandFailed(f"a record cannot be read: {error}") from error
-    files = writer.files
     row = {"topic": options.topic, "partitions": len(ranges), "records": figures.records, "files": files.files_count}
     size = {"size_bytes": files.bytes_written} if options.output == JSON else {"size": bytes_text(files.bytes_written)}
     report = Report(lines_of(options.output, [*row, *size, "to"], [row | size | {"to": options.to}]))
@@ -247,27 +252,49 @@ async def _layout(options: argparse.Namespace, reader: PartitionReader, ranges: 
 
 @final
 class _Writer:
-    """Converts fetched batches to rows and writes them. All methods run in one thread."""
+    """Converts fetched batches to rows and writes them. All methods run in one thread.
 
-    def __init__(self, files: TopicFiles, topic: str, layout: Layout, figures: _Figures, values: RegisteredValues | None) -> None:
+    Once a record needs a wider `layout`, the writer deletes its files. It only reads the rest, to find the layout for the next pass.
+    """
+
+    def __init__(
+        self, files: TopicFiles, topic: str, layout: Layout, figures: _Figures, values: RegisteredValues | None, *, is_resumed: bool
+    ) -> None:
         self.figures = figures
         self.files = files
         self._topic = topic
-        self._layout = layout
+        self.layout = self._written_layout = layout
         self._values = values
+        self._is_resumed = is_resumed
 
     def write(self, read: ReadBatches, window: range | None) -> None:
         raw = as_table(read, window)
         paths = self.figures.misfit_paths
-        arrange = self._layout.arranged if self._values is None else partial(self._values.arranged, self._topic, self._layout)
+        arrange = self.layout.arranged if self._values is None else partial(self._values.arranged, self._topic, self.layout)
         table = arrange(raw, misfits=paths)
+        self._widen(raw, table)
         self.figures.misfit_paths = Counter(dict(paths.most_common(MISFIT_PATHS_MAX)))
         next_offset = min(read.fetched.next_offset, read.wanted.until)
-        self.files.write(read.partition.partition, read.wanted.first, next_offset, table, read.fetched.batches)
+        if self.layout == self._written_layout:
+            self.files.write(read.partition.partition, read.wanted.first, next_offset, table, read.fetched.batches)
         self.figures.records += len(table)
         self.figures.misfits += misfit_count(table)
         self.figures.bytes_read += len(read.fetched.batches)
         self.figures.offsets_done += next_offset - read.wanted.first
+
+    def _widen(self, raw: pa.Table, arranged: pa.Table) -> None:
+        layout, values = self.layout, self._values
+        misfits = layout.misfit_values(arranged) if values is None else values.misfit_values(self._topic, layout, raw, arranged)
+        self.layout = layout.widened(misfits, allows_text=not self._is_resumed, adds_fields=True)
+        if self.layout == layout:
+            return
+        if self._is_resumed:
+            changed = ", ".join(f"{field.name} ({field.type})" for field in self.layout.value if field not in list(layout.value))
+            raise CommandFailed(
+                f"new records need columns that the exported files lack: {changed[:_CHANGED_LENGTH_MAX]}",
+                help_line="export into a new directory, which gets those columns",
+            )
+        self.files.discard()
 
 
 async def _written(reader: PartitionReader, plan: ReadingPlan, writer: _Writer, window: range | None, history: ExportHistory) -> None:
