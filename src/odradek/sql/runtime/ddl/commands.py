@@ -286,8 +286,10 @@ def _alter(statement: AlterSource, text: str, catalog: Catalog, facts: Facts) ->
         raise SqlError(f"Cannot alter the materialized view {name}.", hint="Use CREATE OR REPLACE MATERIALIZED VIEW.")
     if source.is_read_only and not source.value_format.is_debezium:
         raise NotSupported(f"Cannot alter {kind} '{name}': ALTER operations are not supported on source {kind}s.")
-    if source.kind != statement.kind:
-        raise SqlError(f"Incompatible data source type is {source.kind}, but statement was ALTER {statement.kind}")
+    # A table without a primary key is stored as a stream.
+    if source.kind != statement.kind and not (source.is_plain_table and statement.kind == "TABLE"):
+        message = f"Incompatible data source type is {source.kind}, but statement was ALTER {statement.kind}"
+        raise SqlError(message, hint=f"Use ALTER {source.kind}.")
     if source.is_derived:
         raise NotSupported("ALTER command is not supported for CREATE ... AS statements.", hint="Use CREATE OR REPLACE.")
     schema = source.schema
