@@ -2,15 +2,25 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Final, Literal, NamedTuple, TypeAlias
 
 from odradek.sql.language.expressions.text_order import NumericTextWarning
+from odradek.sql.language.formats.json_coercion import CoercionError
 from odradek.sql.language.types.sql_types import Row
-from odradek.sql.sqlstates import sqlstate_of
+from odradek.sql.sqlstates import CONDITION_NAMES, sqlstate_of
 
 RowErrorHandler: TypeAlias = Callable[[str, BaseException | None, Row | None], None]
 _MAX_CAUSES = 8
+# A string, which a label's limit may have cut short, or a number.
+_LITERAL: Final = re.compile(r"'(?:[^']|'')*(?:'|$)|(?<![\w$])[0-9]+(?:\.[0-9]+)?(?:[eE][+-]?[0-9]+)?")
+_LABELS: Final = {
+    "deserialization": "Failed to deserialize a record",
+    "record": "Error processing a record",
+    "production": "Failed to produce a record",
+    "serialization": "Error serializing message",
+}
 
 
 class RecordPosition(NamedTuple):
@@ -35,6 +45,22 @@ class ProcessingFailure(NamedTuple):
     sqlstate: str | None = None
     # Set for an input record that was skipped as a whole. SKIP UNREADABLE RECORDS can accept that.
     record: RecordPosition | None = None
+    # What has failed, without any value of the record. `message` and `causes` can quote values.
+    label: str = ""
+
+    @property
+    def without_values(self) -> str:
+        """The message for readers who may not see the records."""
+        label = self.label or _LABELS[self.kind]
+        return label if self.sqlstate is None else f"{label}: {CONDITION_NAMES.get(self.sqlstate, self.sqlstate)}"
+
+
+def unreadable_label(position: RecordPosition, error: BaseException | None) -> str:
+    """Name the record, and the path of the field that does not fit if that is known."""
+    label = f"Failed to read offset {position.offset} of {position.topic}-{position.partition}"
+    while error is not None and not isinstance(error, CoercionError):
+        error = error.__cause__
+    return label if error is None else f"{label}: the value at ${error.path} does not fit its type"
 
 
 def causes_of(error: BaseException | None) -> tuple[str, ...]:
@@ -53,9 +79,18 @@ def summary_of(message: str, causes: tuple[str, ...]) -> str:
     return message
 
 
+def _expression_label(message: str, causes: tuple[str, ...]) -> str:
+    """A message has the expression and then its error. The expression's constants belong to the query's owner."""
+    if not causes or not message.endswith(f": {causes[0]}"):
+        return ""
+    return _LITERAL.sub("?", message.removesuffix(f": {causes[0]}"))
+
+
 def row_error_handler(log: Callable[[ProcessingFailure], None], step: str) -> RowErrorHandler:
     def handle(message: str, cause: BaseException | None, row: Row | None) -> None:
         is_warning = isinstance(cause, NumericTextWarning)
-        log(ProcessingFailure("record", message, causes_of(cause), step=step, row=row, is_warning=is_warning, sqlstate=sqlstate_of(cause)))
+        causes, sqlstate = causes_of(cause), sqlstate_of(cause)
+        label = message if is_warning else _expression_label(message, causes)
+        log(ProcessingFailure("record", message, causes, step=step, row=row, is_warning=is_warning, sqlstate=sqlstate, label=label))
 
     return handle

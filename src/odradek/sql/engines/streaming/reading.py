@@ -70,7 +70,8 @@ class Sources:
             return serde
 
         def warn(reason: str) -> None:
-            log(ProcessingFailure("record", f"{AMBIGUOUS_KEYS}, in {source.name}: {reason}", step=step_id, is_warning=True))
+            message = f"{AMBIGUOUS_KEYS}, in {source.name}: {reason}"
+            log(ProcessingFailure("record", message, step=step_id, is_warning=True, label=message))
 
         return WarningKeySerde(serde, ambiguity_of, warn)
 
@@ -94,7 +95,11 @@ class Sources:
                     last_failed[record.partition] = record.offset
                     message = "Failed to extract timestamp from row"
                     position = RecordPosition(source.topic, record.partition or 0, record.offset or 0)
-                    log(ProcessingFailure("record", message, causes_of(error), source.topic, step=step_id, row=row, record=position))
+                    log(
+                        ProcessingFailure(
+                            "record", message, causes_of(error), source.topic, step=step_id, row=row, record=position, label=message
+                        )
+                    )
                 if must_fail:
                     raise ValueError(f"Fatal user code error in TimestampExtractor callback for record: {error}") from error
                 return -1

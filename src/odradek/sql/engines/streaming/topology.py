@@ -10,7 +10,7 @@ from typing import Any, Literal
 from odradek.sql.engines.streaming.environment import Environment, is_true
 from odradek.sql.engines.streaming.flow import Assembly, Flow, StreamFlow, TableFlow, picker
 from odradek.sql.engines.streaming.operators import RowFunction
-from odradek.sql.engines.streaming.processing_log import ProcessingFailure, RecordPosition, causes_of
+from odradek.sql.engines.streaming.processing_log import ProcessingFailure, RecordPosition, causes_of, unreadable_label
 from odradek.sql.engines.streaming.realignment import Realignment
 from odradek.sql.engines.streaming.republishing import republished
 from odradek.sql.engines.streaming.serdes import FormatSerde, key_serde
@@ -182,7 +182,8 @@ def _deserialization_handler(
             record.key if is_key else record.value,
         )
         failure = ProcessingFailure("deserialization", message, causes_of(error.__cause__), record.topic, data, is_key, error.operator)
-        log(failure._replace(record=RecordPosition(record.topic, record.partition, record.offset)))
+        position = RecordPosition(record.topic, record.partition, record.offset)
+        log(failure._replace(record=position, label=f"{message}. {unreadable_label(position, error.__cause__)}"))
         return "fail" if must_fail else "continue"
 
     return handle

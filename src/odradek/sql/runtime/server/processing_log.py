@@ -1,4 +1,8 @@
-"""The processing log: a topic with one JSON record for each record or expression that failed, in ksqlDB's layout."""
+"""The processing log: a topic with one JSON record for each record or expression that failed, in ksqlDB's layout.
+
+Its readers need no permission for the queries' topics, so an entry has no value of a record unless `rows.include` is set.
+The examples in memory do, and `query_warnings` shows them only to users who may read those topics.
+"""
 
 from __future__ import annotations
 
@@ -218,9 +222,11 @@ class ProcessingLog:
 
     def record(self, query_id: str, failure: ProcessingFailure) -> None:
         """Write an entry. The server's own log gets a query's 1st, 2nd, 4th failure and so on."""
+        includes_rows = self._cluster.settings[LOG_INCLUDES_ROWS]
+        message = failure.message if includes_rows else failure.without_values
         if failure.is_warning:
             self._add_example(query_id, Example(failure.message, is_failure=False), sys.maxsize)
-            warning = {"errorMessage": failure.message[:_TEXT_MAX], "record": None, "cause": ()}
+            warning = {"errorMessage": message[:_TEXT_MAX], "record": None, "cause": ()}
             self._write(f"processing.{query_id}.{failure.step}", _TYPES[failure.kind], warning, "WARN")
             return
         self.counts[query_id] = count = self.counts[query_id] + 1
@@ -230,17 +236,17 @@ class ProcessingLog:
         else:
             self._add_reason(query_id, failure.record, summary_of(failure.message, failure.causes[:1]))
         if count & (count - 1) == 0:
-            log.info("a query could not process a record", extra={"query": query_id, "count": count, "reason": failure.message})
+            log.info("a query could not process a record", extra={"query": query_id, "count": count, "reason": message})
         # A query over the log would otherwise feed on its own failures.
         if failure.topic == self.topic:
             return
-        details: dict[str, Any] = {"errorMessage": failure.message[:_TEXT_MAX]}
+        details: dict[str, Any] = {"errorMessage": message[:_TEXT_MAX]}
         data = None
-        if self._cluster.settings[LOG_INCLUDES_ROWS]:
+        if includes_rows:
             data = failure.data if failure.row is None else msgspec.json.encode(failure.row)
             data = data and data[:_DATA_BYTES_MAX]
         if failure.kind != "production":
-            details["cause"] = [cause[:_TEXT_MAX] for cause in failure.causes]
+            details["cause"] = [cause[:_TEXT_MAX] for cause in failure.causes] if includes_rows else []
         if failure.kind == "deserialization":
             details["recordB64"] = None if data is None else base64.b64encode(data).decode()
         elif failure.kind != "production":
@@ -255,7 +261,7 @@ class ProcessingLog:
         details = {
             "errorMessage": "Unhandled exception caught in streams thread",
             "threadName": query_id,
-            "cause": [message[:_TEXT_MAX]],
+            "cause": [message[:_TEXT_MAX] if self._cluster.settings[LOG_INCLUDES_ROWS] else f"EXPLAIN {query_id} shows the error."],
         }
         self._write(f"processing.{query_id}", _FIELDS.index("kafkaStreamsThreadError"), details)
 
