@@ -8,6 +8,7 @@ import pytest
 from odradek.sql.engines.views.planning import plan_view
 from odradek.sql.engines.views.sources import declared
 from odradek.sql.engines.views.stored_plan import dump_plan
+from odradek.sql.errors import NotSupported
 from odradek.sql.language.binder.queries import Binder
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.dialect import Dialect
@@ -16,6 +17,7 @@ from odradek.sql.language.functions.registry import Functions
 from odradek.sql.language.syntax.parser import parse_statement
 from odradek.sql.language.types.schema import Column, Schema
 from odradek.sql.language.types.sql_types import DATE, INTEGER, STRING
+from odradek.sql.serving.reads.bound_queries import bind_query
 from tests.sql.engines.views.circuits import OUTPUT
 
 STANDARD = Functions(Dialect(is_standard=True).settings)
@@ -37,12 +39,13 @@ def is_planned_as_without_mysql(text):
     return stored_plan(text, "mysql text collate utf8mb4_general_ci") == stored_plan(text, None)
 
 
-def warnings_of(text):
-    def table(reference):
-        upstream = SimpleNamespace(is_mysql=reference.name == "T")
-        return SimpleNamespace(columns=COLUMNS, hidden=frozenset(), is_declared=True, upstream=upstream)
+def table_named(reference):
+    upstream = SimpleNamespace(is_mysql=reference.name == "T")
+    return SimpleNamespace(columns=COLUMNS, hidden=frozenset(), is_declared=True, upstream=upstream)
 
-    binder = Binder(table, STANDARD)
+
+def warnings_of(text):
+    binder = Binder(table_named, STANDARD)
     binder.bind(parsed(text))
     return binder.labels.warnings
 
@@ -105,9 +108,20 @@ def test_labels_that_cannot_get_the_collation_have_a_warning(query):
         "SELECT (SELECT max(id) FROM t) / 2",
     ],
 )
-def test_division_of_integers_has_a_warning(query):
+def test_division_of_integers_is_noted_and_fails_a_query(query):
     (warning,) = warnings_of(query)
     assert "7 / 2 is 3" in warning
+    with pytest.raises(NotSupported, match="cannot divide two integers"):
+        bind_query(parsed(query), table_named, STANDARD)
+
+
+def test_only_a_stored_view_may_divide_integers():
+    schema = Schema((*COLUMNS, Column("NAME", STRING, source_type="mysql text collate utf8mb4_general_ci")))
+    table, query = declared(Source("T", "TABLE", schema, "t", FormatSpec("JSON", unwrap=True), OUTPUT)), parsed("SELECT id / 2 AS h FROM t")
+
+    assert "7 / 2 is 3" in plan_view(query, lambda _: table, STANDARD).notices[0]
+    with pytest.raises(NotSupported, match="cannot divide two integers"):
+        plan_view(query, lambda _: table, STANDARD, is_new=True)
 
 
 @pytest.mark.parametrize("query", ["SELECT id * 1.0 / 2 FROM t", "SELECT div(id, 2) FROM t", "SELECT id / 2 FROM of_postgres"])

@@ -180,7 +180,7 @@ def test_a_json_record_of_eight_bytes_is_not_a_number(broker, sql):
     assert rows(sql, "SELECT id FROM stated") == [(int.from_bytes(b'{"id":1}'),)]
 
 
-def test_an_ambiguous_number_is_read_with_a_warning(broker, registry, sql):
+def test_an_ambiguous_number_is_read_only_on_request(broker, registry, sql):
     json_value, avro_value = b'{"total":1}', avro(registry, "doubt3", "value", {"total": 1})
     for name, column, kind, value_format, make_key in (
         ("doubt0", "id int PRIMARY KEY", "TABLE", "JSON", lambda: b"2026"),
@@ -191,11 +191,20 @@ def test_an_ambiguous_number_is_read_with_a_warning(broker, registry, sql):
         declare(broker, sql, name, column, f"VALUE_FORMAT = '{value_format}'", kind)
         key = make_key()
         produce(broker, name, key, value=json_value if value_format == "JSON" else avro_value)
+        sql.execute(f"CREATE MATERIALIZED VIEW {name}_view AS SELECT count(*) AS n FROM {name}")
+        allow_incomplete(sql, False)
+        for query in (
+            f"SELECT id FROM {name}",
+            f"SELECT id FROM {name}",
+            f"REFRESH MATERIALIZED VIEW {name}_view; SELECT * FROM {name}_view",
+        ):
+            with pytest.raises(SqlError, match=r"would be wrong.*binary number.*KEY_FORMAT"):
+                rows(sql, query)
+        allow_incomplete(sql)
         for _ in range(2):
             result = sql.execute(f"SELECT id FROM {name}")
             assert list(result) == [(int.from_bytes(key),)]
             assert f"KEY_FORMAT = '{value_format}'" in " ".join(result.warnings)
-        sql.execute(f"CREATE MATERIALIZED VIEW {name}_view AS SELECT count(*) AS n FROM {name}")
         result = sql.execute(f"REFRESH MATERIALIZED VIEW {name}_view; SELECT * FROM {name}_view")
         assert list(result) == [(1,)]
         assert "read as binary numbers" in " ".join(result.warnings)
@@ -203,6 +212,7 @@ def test_an_ambiguous_number_is_read_with_a_warning(broker, registry, sql):
 
 @pytest.mark.parametrize("earlier_keys", [(), ((1 << 40).to_bytes(8),)])
 def test_an_avro_key_is_noticed_with_json_values(broker, registry, sql, earlier_keys):
+    allow_incomplete(sql)
     for kind, column in (("TABLE", "id bigint PRIMARY KEY"), ("STREAM", "id bigint KEY")):
         name = f"mixed_{kind.lower()}{len(earlier_keys)}"
         produce(broker, name, *earlier_keys)
@@ -215,6 +225,10 @@ def test_an_avro_key_is_noticed_with_json_values(broker, registry, sql, earlier_
         assert "KEY_FORMAT = 'AVRO'" in warnings_of(sql, queries[0])
         for query in queries:
             assert "read as binary numbers" in warnings_of(sql, query)
+
+
+def allow_incomplete(sql, is_allowed=True):
+    sql.execute(f"SET 'ksql.query.allow.incomplete' = '{str(is_allowed).lower()}'")
 
 
 def warnings_of(sql, query):
@@ -256,6 +270,7 @@ def test_many_binary_keys_need_few_lookups():
 
 def test_an_inserted_number_that_is_also_json_is_never_skipped(broker, sql):
     number = int.from_bytes(b"2026")
+    allow_incomplete(sql)
     for kind, key in (("TABLE", "PRIMARY KEY"), ("STREAM", "KEY")):
         name = f"inserted_{kind.lower()}"
         declare(broker, sql, name, f"id int {key}", kind=kind)

@@ -61,6 +61,8 @@ def test_overflow_is_shown_downstream_and_repaired_with_its_readers(broker, sql)
 
 
 def test_every_client_gets_the_warnings_also_after_a_restart(broker, service, tmp_path):
+    # After a restart, the examples come from the processing log.
+    service |= {"ksql.logging.processing.rows.include": "true"}
     with sql_server(broker.bootstrap, tmp_path, service) as server, connect(server.url) as sql:
         sql.execute(f"CREATE STREAM s (k STRING KEY, n INT) WITH (KAFKA_TOPIC='{broker.create_topic()}', VALUE_FORMAT='JSON')")
         sql.execute("CREATE STREAM o AS SELECT * FROM s WHERE n * n > 0; INSERT INTO s VALUES ('1', 100000), ('9', 1), ('10', 1);")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Generator, Iterator
+from collections.abc import Collection, Generator, Iterator
 from typing import Any, Final, final
 
 import pyarrow as pa
@@ -16,6 +16,8 @@ from odradek.sql.engines.duck.failures import JobFailed, OutOfMemory
 from odradek.sql.engines.duck.jobs import MEMORY_BYTES_MIN, Input, Job, run_job
 from odradek.sql.engines.duck.storage import storage_of
 from odradek.sql.errors import LimitExceeded, SqlError
+from odradek.sql.language.expressions.text_order import KEEP_ORDER_HINT
+from odradek.sql.language.types.sql_types import STRING, nested_types
 
 # By DuckDB's wording.
 _MESSAGES: Final = {
@@ -47,6 +49,18 @@ class Execution:
         ]
         self._row_counts = {use.name: 0 for use in program.uses}
 
+    def _report_numeric_text(self, sequences: Collection[str]) -> None:
+        """A column that was declared as text is meant to sort as text. For an inferred one, that is probably a wrong result."""
+        program = self._program
+        used = [(use.source.columns[index], use.source.is_declared) for use in program.uses for index in use.used]
+        inferred = {column.name for column, is_declared in used if not is_declared and STRING in nested_types(column.type)}
+        if inferred:
+            declared = {column.name for column, is_declared in used if is_declared} - inferred
+            for warning in program.numeric_text.warnings(sequences, without_columns=declared):
+                program.run.check_fault(f"{warning} {KEEP_ORDER_HINT}")
+        for warning in program.numeric_text.warnings(sequences):
+            program.run.warn(warning)
+
     def tables(self, prefix: str = "", *, reads_sources: bool = True) -> Generator[pa.Table]:
         program = self._program
         loaded = [use.name for use in program.uses[self._streams_first :] if program.has_joins and reads_sources]
@@ -69,8 +83,7 @@ class Execution:
         )
         try:
             used = yield from run_job(job, program.run.check)
-            for warning in program.numeric_text.warnings(used):
-                program.run.warn(warning)
+            self._report_numeric_text(used)
         except JobFailed as error:
             if isinstance(error, OutOfMemory):
                 raise LimitExceeded(

@@ -17,6 +17,8 @@ from typing import Annotated, Any, Final, final
 
 import msgspec
 
+from odradek.base import long_numbers
+from odradek.base.long_numbers import LongNumber, is_exact_double
 from odradek.sql.engines.adhoc.json_times import TIME_TYPES, time_type, widest
 from odradek.sql.language.formats.standard_values import from_text
 from odradek.sql.language.types.sql_types import (
@@ -41,6 +43,10 @@ COLUMNS_MAX: Final = 1000
 # Properties of the types that the standard dialect infers: the SQL type of a string, and whether a struct has the exact keys.
 TIME_TYPE: Final = "time"
 KEEPS_CASE: Final = "keeps case"
+# In that dialect, a number never rounds. A field is a double only while a double holds each of its values, and otherwise a numeric.
+IS_EXACT: Final = "is exact"
+EXACT_DOUBLE: Final = replace(FLOAT64, properties={IS_EXACT: True})
+EXACT_NUMERIC: Final = Type("decimal", properties={IS_EXACT: True})
 # Deeper values, and values without a majority type, are kept as JSON text.
 INFERENCE: Final = Inference(
     depth_max=8, fields_max=200, integer_digits_max=38, long_integers=FLOAT64, majority=0.9, reads_float_names=True
@@ -128,7 +134,9 @@ def _shape(type_: Type, on_nested: OnUnknown) -> Shape:
         case "int":
             return Shape(BIGINT, _bigint, is_plain=True)
         case "float":
-            return Shape(DOUBLE, _double, is_plain=True)
+            return Shape(DOUBLE, _exact_double if IS_EXACT in type_.properties else _double, is_plain=True)
+        case "decimal" if IS_EXACT in type_.properties:
+            return Shape(NUMERIC, partial(_exact_numeric, from_text(NUMERIC)))
         case "decimal" if DECIMALS_HEADER in type_.properties and type_.scale is None:
             return Shape(NUMERIC, partial(_numeric, from_text(NUMERIC)))
         case "decimal" if DECIMALS_HEADER in type_.properties:
@@ -169,16 +177,22 @@ def _reported_text(on_other: Callable[[None], None], value: Any) -> Any:
 
 def _decimal(unit: Decimal, value: Any) -> Any:
     with suppress(DecimalException):
-        if type(value) in (str, int, float) and (number := Decimal(str(value))).is_finite():
+        if type(value) in (str, int, float, LongNumber) and (number := Decimal(str(value))).is_finite():
             return _EXACT.quantize(number, unit)
     raise Misfit
 
 
 def _numeric(parse: Callable[[str], Any], value: Any) -> Any:
     with suppress(ValueError):
-        if type(value) in (str, int, float):
+        if type(value) in (str, int, float, LongNumber):
             return parse(str(value))
     raise Misfit
+
+
+def _exact_numeric(parse: Callable[[str], Any], value: Any) -> Any:
+    if type(value) is str:
+        raise Misfit
+    return _numeric(parse, value)
 
 
 def _wide_integer(value: Any) -> Any:
@@ -207,8 +221,18 @@ def _double(value: Any) -> Any:
     return float(value)
 
 
+def _exact_double(value: Any) -> Any:
+    if type(value) is int and not is_exact_double(value):
+        raise Misfit
+    return _double(value)
+
+
 def _text(value: Any) -> Any:
-    return value if type(value) is str else json.dumps(value, ensure_ascii=False, separators=(",", ":"))
+    if type(value) is str:
+        return value
+    return (
+        long_numbers.dumps(value) if long_numbers.has_long_number(value) else json.dumps(value, ensure_ascii=False, separators=(",", ":"))
+    )
 
 
 def _part(shape: Shape, value: Any, step: str, misfits: list[NestedMisfit]) -> Any:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final, final
@@ -9,6 +10,7 @@ from typing import Any, Final, final
 import msgspec
 import pyarrow as pa
 
+from odradek.base.long_numbers import double_or_long
 from odradek.sql.engines.duck.storage import Storage
 
 DECODE_ERRORS: Final = (msgspec.MsgspecError, ValueError, RecursionError)
@@ -17,11 +19,29 @@ _CHUNK_ROWS: Final = 2048
 _split: Final = msgspec.json.Decoder(dict[str, msgspec.Raw] | None).decode
 
 
+def _finite_number(text: str) -> float:
+    """A number beyond the range of a double is an error, as it is without the hook."""
+    if math.isinf(number := double_or_long(text)):
+        raise ValueError("Number out of range")
+    return number
+
+
+def json_decoder(*, keeps_digits: bool) -> Callable[[bytes], Any]:
+    return msgspec.json.Decoder(float_hook=_finite_number if keeps_digits else None).decode
+
+
 @final
 class FieldParser:
-    """`expected` has the usual Python type of each field's values, or `Any`. With `finds_new_keys`, other fields are unusual."""
+    """`expected` has the usual Python type of each field's values, or `Any`. With `finds_new_keys`, other fields are unusual.
 
-    def __init__(self, expected: Mapping[str, Any], *, finds_new_keys: bool = False) -> None:
+    With `keeps_digits`, a number that a double would round is a LongNumber.
+    """
+
+    def __init__(self, expected: Mapping[str, Any], *, finds_new_keys: bool = False, keeps_digits: bool = False) -> None:
+        self._decode_value = json_decoder(keeps_digits=keeps_digits)
+        if keeps_digits:
+            # msgspec passes only untyped numbers to its hook.
+            expected = {key: Any if kind is float else kind for key, kind in expected.items()}
         self._keys = list(expected)
         self._finds_new_keys = finds_new_keys
         names = {f"f{index}": key for index, key in enumerate(expected)}
@@ -35,7 +55,7 @@ class FieldParser:
         # msgspec rejects names with quotes, backslashes or control characters.
         with suppress(ValueError):
             struct = msgspec.defstruct("Value", members, rename=names, gc=False, forbid_unknown_fields=finds_new_keys)
-            self._decoder = msgspec.json.Decoder(struct)
+            self._decoder = msgspec.json.Decoder(struct, float_hook=_finite_number if keeps_digits else None)
 
     def parse_usual(self, values: Sequence[Any], storages: Sequence[Storage]) -> list[pa.Array] | None:
         """Return one array per field, or None unless all records are as expected."""
@@ -74,7 +94,7 @@ class FieldParser:
         row = []
         for key in self._keys:
             try:
-                row.append(msgspec.json.decode(texts.pop(key, b"null")))
+                row.append(self._decode_value(texts.pop(key, b"null")))
             except DECODE_ERRORS as error:
                 misfits[number] = f"the field {key!r} cannot be read: {error}"
                 row.append(None)

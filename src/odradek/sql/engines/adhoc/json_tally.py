@@ -8,9 +8,11 @@ from datetime import datetime
 from itertools import chain
 from typing import Any, final
 
-from odradek.sql.engines.adhoc.json_columns import INFERENCE, KEEPS_CASE, TIME_TYPE
+from odradek.base.long_numbers import LongNumber, is_exact_double
+from odradek.sql.engines.adhoc.json_columns import EXACT_DOUBLE, EXACT_NUMERIC, INFERENCE, KEEPS_CASE, TIME_TYPE
 from odradek.sql.engines.adhoc.json_times import time_type, widest
 from odradek.sql.language.types.sql_types import SqlType
+from odradek.tables.rounded_numbers import EXACT_DOUBLE_LIMIT
 from odradek.values import model
 from odradek.values.inference import FLOAT_NAMES, values_by_key
 from odradek.values.model import Field, Type
@@ -18,7 +20,7 @@ from odradek.values.model import Field, Type
 
 @final
 class Tally:
-    """The values at one path in JSON documents. `inferred()` equals `INFERENCE.type_of` for all values that were added."""
+    """The values at one path in JSON documents. Except in the standard dialect, `inferred()` equals `INFERENCE.type_of` of them all."""
 
     def __init__(self, depth: int = 1, *, is_standard: bool = False) -> None:
         self._is_standard = is_standard
@@ -29,6 +31,8 @@ class Tally:
         # Integers count as floats.
         self._counts: Counter[type] = Counter()
         self._has_fraction = False
+        # Whether a double would round one of the numbers.
+        self._has_long_number = False
         self._float_name_count = 0
         self._lowest = self._highest = 0
         self._items: Tally | None = None
@@ -39,10 +43,13 @@ class Tally:
     def add(self, values: Sequence[Any]) -> None:
         for kind in set(map(type, values)) - {type(None)}:
             found: list[Any] = [one for one in values if type(one) is kind]
-            self._counts[float if kind is int else kind] += len(found)
-            self._has_fraction |= kind is float
+            self._counts[float if kind in (int, LongNumber) else kind] += len(found)
+            self._has_fraction |= kind in (float, LongNumber)
+            self._has_long_number |= kind is LongNumber
             if kind is int:
                 self._lowest, self._highest = min(self._lowest, *found), max(self._highest, *found)
+                if max(-self._lowest, self._highest) > EXACT_DOUBLE_LIMIT and not self._has_long_number:
+                    self._has_long_number = not all(map(is_exact_double, found))
             elif kind is str:
                 self._float_name_count += sum(map(FLOAT_NAMES.__contains__, found))
                 self._times.update(filter(None, map(time_type, found if self._is_standard and self._depth == 1 else ())))
@@ -74,6 +81,7 @@ class Tally:
         self._counts += other._counts
         self._times += other._times
         self._has_fraction |= other._has_fraction
+        self._has_long_number |= other._has_long_number
         self._float_name_count += other._float_name_count
         self._lowest, self._highest = min(self._lowest, other._lowest), max(self._highest, other._highest)
         if other._items:
@@ -106,7 +114,10 @@ class Tally:
         if kind is datetime:
             return Type("string", properties={TIME_TYPE: widest(self._times)})
         if kind is float:
-            return INFERENCE.type_of([self._lowest, self._highest, 0.5 if self._has_fraction or self._float_name_count else 0])
+            number = INFERENCE.type_of([self._lowest, self._highest, 0.5 if self._has_fraction or self._float_name_count else 0])
+            if self._is_standard and number.kind == "float":
+                return EXACT_NUMERIC if self._has_long_number else EXACT_DOUBLE
+            return number
         if kind is list and self._items:
             return Type("list", parts=(self._items.inferred(),))
         if kind is dict and self._map_values:

@@ -16,8 +16,8 @@ import msgspec
 import pyarrow as pa
 
 from odradek.sql.engines.adhoc import json_times
-from odradek.sql.engines.adhoc.json_columns import COLUMNS_MAX, JsonField, Misfit, NestedMisfit, fields_of
-from odradek.sql.engines.adhoc.json_decoding import DECODE_ERRORS, FieldParser
+from odradek.sql.engines.adhoc.json_columns import COLUMNS_MAX, EXACT_DOUBLE, JsonField, Misfit, NestedMisfit, fields_of
+from odradek.sql.engines.adhoc.json_decoding import DECODE_ERRORS, FieldParser, json_decoder
 from odradek.sql.engines.adhoc.json_fields import decode_fields
 from odradek.sql.engines.adhoc.json_tally import Tally
 from odradek.sql.engines.adhoc.raw_records import byte_strings
@@ -25,7 +25,8 @@ from odradek.sql.engines.adhoc.run import Run
 from odradek.sql.engines.adhoc.schema_lookups import fingerprint
 from odradek.sql.engines.duck.storage import Storage, storage_of
 from odradek.sql.errors import LimitExceeded, SqlError
-from odradek.sql.language.types.sql_types import STRING
+from odradek.sql.language.types.sql_types import DOUBLE, STRING
+from odradek.tables.rounded_numbers import has_only_exact_doubles, has_rounded_numbers
 from odradek.values.decimal_header import of_field, with_decimals
 from odradek.values.inference import values_by_key
 
@@ -38,11 +39,11 @@ class ColumnsChanged(Exception):
     """The columns of a topic have changed, so the query must be planned again."""
 
 
-def json_objects(values: Iterable[bytes | None]) -> list[dict[str, Any]]:
-    found = []
+def json_objects(values: Iterable[bytes | None], *, keeps_digits: bool) -> list[dict[str, Any]]:
+    found, decode = [], json_decoder(keeps_digits=keeps_digits)
     for data in filter(None, values):
         try:
-            found.append(msgspec.json.decode(data))
+            found.append(decode(data))
         except DECODE_ERRORS:
             continue
     return [one for one in found if type(one) is dict]
@@ -103,7 +104,7 @@ class JsonTopic:
         keys = list({one.key for one in fields if one.key not in self._counted and self._tallies[one.key].is_mixed})
         if keys and self._scan is not None:
             self._tallies |= {key: Tally(is_standard=self._is_standard) for key in keys}
-            parser = FieldParser(dict.fromkeys(keys, Any))
+            parser = FieldParser(dict.fromkeys(keys, Any), keeps_digits=self._is_standard)
             for values in self._scan():
                 self._add(dict(zip(keys, parser.parse_any(values, {}, lambda _: None), strict=True)))
             self._counted.update(keys)
@@ -121,7 +122,7 @@ class JsonTopic:
         for values in self._scan() if names else ():
             text = b"".join(filter(None, values)).upper()
             if any(mark in text for mark in marks):
-                self._add(values_by_key(json_objects(values)))
+                self._add(values_by_key(json_objects(values, keeps_digits=self._is_standard)))
                 if self._adopt():
                     return True
         return False
@@ -141,13 +142,19 @@ class JsonTopic:
         """The function raises ColumnsChanged, or SqlError if a type is too narrow and the query cannot start again."""
         fields = [self.fields[index] for index in indexes]
         has_all_fields = len(fields) == len(self.fields)
-        parser = FieldParser({one.key: one.shape.annotation for one in fields}, finds_new_keys=has_all_fields)
+        annotations = {field.key: field.shape.annotation for field in fields}
+        parser = FieldParser(annotations, finds_new_keys=has_all_fields)
+        exact_parser = FieldParser(annotations, finds_new_keys=has_all_fields, keeps_digits=self._is_standard)
+        checks_digits = self._is_standard and any(field.shape.type == DOUBLE for field in fields)
         storages, are_plain = [storage_of(one.shape.type) for one in fields], all(one.shape.is_plain for one in fields)
         unparsed = {field.key: STRING if field.shape.type in json_times.TIME_TYPES else field.shape.type for field in fields}
 
         def parse_usual(values: pa.Array) -> list[pa.Array] | None:
             arrays = decode_fields(values, unparsed, declines_other_keys=has_all_fields)
-            return arrays or parser.parse_usual(byte_strings(values), list(map(storage_of, unparsed.values())))
+            arrays = arrays or parser.parse_usual(byte_strings(values), list(map(storage_of, unparsed.values())))
+            if arrays and checks_digits and (has_rounded_numbers(values) or not all(map(has_only_exact_doubles, arrays))):
+                return None
+            return arrays
 
         def decode(records: pa.RecordBatch) -> list[pa.Array]:
             misfits, keys, may_restart = dict[int, str](), list[str](), self._run.may_restart
@@ -156,12 +163,12 @@ class JsonTopic:
                     return [json_times.parsed(array, one.shape.type) for array, one in zip(arrays, fields, strict=True)]
             self._nested_keys.clear()
             values = byte_strings(records["value"])
-            parsed = parser.parse_any(values, misfits, keys.append)
+            parsed = exact_parser.parse_any(values, misfits, keys.append)
             columns = [_converted(field, column, misfits) for field, column in zip(fields, parsed, strict=True)]
             if misfits or keys or self._nested_keys:
                 self._run.irregular_count += 1
             if may_restart and keys:
-                self._add(values_by_key(json_objects(values)))
+                self._add(values_by_key(json_objects(values, keeps_digits=self._is_standard)))
             if misfits or None in self._nested_keys or (may_restart and (keys or self._nested_keys)):
                 self._add({field.key: column for field, column in zip(fields, parsed, strict=True)})
                 self._widen(indexes, has_new_keys=bool(keys))
@@ -178,8 +185,14 @@ class JsonTopic:
     def _report(self, misfits: dict[int, str], keys: list[str]) -> None:
         for number, detail in misfits.items():
             self._on_misfit(number, detail)
+        if self._run.rejects_faults and not self._run.has_star:
+            # The query names all columns that it needs.
+            keys = []
         for what, path, found in (("Records of", "name", keys), ("Nested objects in", "object.name", self._nested_keys)):
             for key in filter(None, found):
+                self._run.check_fault(
+                    f"The result lacks the field {key!r}, which the sample of {self._topic} did not have. {_DECLARE_HINT}"
+                )
                 hint = f"Select them by name, or with EXTRACTJSONFIELD(ROWVALUE, '$.{path}')."
                 self._run.report(f"{what} {self._topic} with fields that the sample did not have", repr(key), hint)
 
@@ -201,7 +214,9 @@ class JsonTopic:
 
 
 def _converted(field: JsonField, values: Sequence[Any], misfits: dict[int, str]) -> list[Any]:
-    if field.shape.is_plain and field.shape.type not in json_times.TIME_TYPES:
+    # msgspec would round a long integer or a LongNumber.
+    may_round = field.inferred == EXACT_DOUBLE and not set(map(type, values)) <= {float, type(None)}
+    if field.shape.is_plain and field.shape.type not in json_times.TIME_TYPES and not may_round:
         with suppress(msgspec.ValidationError):
             return list(msgspec.convert(values, GenericAlias(list, field.shape.annotation | None)))
     convert, result = field.shape.convert, list[Any]()

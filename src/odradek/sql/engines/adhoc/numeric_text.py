@@ -9,7 +9,16 @@ import re
 from collections.abc import Collection, Iterable, Iterator
 from typing import final
 
-from odradek.sql.language.expressions.text_order import DURATION, MISSING, NUMBER, duration_warning, operand_text, warning_for
+from odradek.sql.language.binder.conditions import columns_in
+from odradek.sql.language.expressions.text_order import (
+    DURATION,
+    MISSING,
+    NUMBER,
+    duration_warning,
+    has_chosen_order,
+    operand_text,
+    warning_for,
+)
 from odradek.sql.language.syntax.expressions import Expression
 
 
@@ -32,13 +41,19 @@ class NumericText:
     def __init__(self) -> None:
         self._numbers: dict[str, int] = {}
         self._suspects: set[str] = set()
+        self._chosen: set[str] = set()
+        self._columns: dict[str, set[str]] = {}
 
     @property
     def sequences(self) -> list[str]:
         return [f"{kind}{number}" for number in self._numbers.values() for kind in ("numbers", "durations", "words")]
 
     def number_of(self, expression: Expression) -> int:
-        return self._numbers.setdefault(operand_text(expression), len(self._numbers))
+        text = operand_text(expression)
+        if has_chosen_order(expression):
+            self._chosen.add(text)
+        self._columns[text] = {column.name for column in columns_in(expression)}
+        return self._numbers.setdefault(text, len(self._numbers))
 
     def probe(self, expression: Expression, name: str) -> str:
         """Return a condition that is always true, and that classifies `name`, the value of `expression`."""
@@ -58,9 +73,11 @@ class NumericText:
         self.number_of(expression)
         self.suspect(expression)
 
-    def warnings(self, used: Collection[str]) -> Iterator[str]:
-        """`used` are the sequences that have advanced."""
+    def warnings(self, used: Collection[str], *, without_columns: Collection[str] | None = None) -> Iterator[str]:
+        """`used` are the sequences that have advanced. This skips the operands that use only `without_columns`."""
         for text, number in self._numbers.items():
+            if text in self._chosen or (without_columns is not None and self._columns[text].issubset(without_columns)):
+                continue
             if f"numbers{number}" in used and f"words{number}" not in used:
                 yield warning_for(text)
             elif f"durations{number}" in used and f"words{number}" not in used:

@@ -77,7 +77,7 @@ class PythonAggregate:
 
         def result(state: Any) -> Any:
             if accumulator.caveat is not None and (caveat := accumulator.caveat(state)):
-                self._program.run.warn(f"{self._label}: {caveat}.")
+                self._program.run.report_fault(f"{self._label}: {caveat}.")
             return state if accumulator.result is None else accumulator.result(state)
 
         def compute(table: pa.Table) -> Iterator[Any]:

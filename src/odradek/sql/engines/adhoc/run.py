@@ -49,6 +49,8 @@ class Run:
         self.memory_bytes = memory_bytes
         # Whether the query can be planned again with other column types, because its client has seen nothing yet.
         self.may_restart = False
+        # Whether the query uses all columns of some source, as `*` does.
+        self.has_star = True
         self._is_strict = is_strict
         self.rejects_faults = rejects_faults
         self._is_cancelled = False

@@ -94,7 +94,7 @@ class TopicSource:
         self._json: JsonTopic | None = None
         # Whether a scan may change the columns.
         self.is_provisional = False
-        if self._value is None and 2 * len(objects := json_objects(values)) >= len(values):
+        if self._value is None and 2 * len(objects := json_objects(values, keeps_digits=formats.is_standard)) >= len(values):
             self.is_provisional = len(sample) < offset_count(topics.ranges(topic, Bounds())) or len(objects) < len(values)
             decimals = (header.value for record in sample for header in record.headers if header.key == DECIMALS_HEADER)
             self._json = JsonTopic(

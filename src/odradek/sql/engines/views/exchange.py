@@ -137,7 +137,9 @@ class Exchange:
 
     def _route(self, flow: Flow, step: Step, side: int) -> Route:
         view, rows = self._view, step.inputs[side]
-        transform = compile_flow(flow, step, side, view.env.functions, Problems(self._context, view.log, step.id), self._pacer)
+        problems = Problems(self._context, view.log, step.id)
+        problems.rejects_numbers_as_text = view.plan.has_inferred_text
+        transform = compile_flow(flow, step, side, view.env.functions, problems, self._pacer)
         key_of, stays = key_getter(rows.keys), rows.is_local or (view.partitions == 1 and self._own_partition == 0)
         shrink: Callable[[Iterable[Change]], list[Any]] = list if stays else consolidator(rows.types)
         if isinstance(step, AggregateStep) and step.is_preaggregated:

@@ -16,7 +16,7 @@ from odradek.sql.language.functions.standard.revisions import FIRST_REVISION
 from odradek.sql.language.syntax.expressions import Expression, FunctionCall
 from odradek.sql.language.syntax.formatting import format_expression
 from odradek.sql.language.types.schema import Column, Schema
-from odradek.sql.language.types.sql_types import STRING, SqlType
+from odradek.sql.language.types.sql_types import STRING, SqlType, nested_types
 
 FORMAT_VERSION: Final = 1
 STEPS_MAX: Final = 200
@@ -400,6 +400,12 @@ class ViewPlan:
     def topics(self) -> tuple[str, ...]:
         topics = tuple(dict.fromkeys(step.source.topic for step in self.steps if isinstance(step, ReadStep)))
         return topics if self.transactions is None else (*topics, self.transactions.topic)
+
+    @property
+    def has_inferred_text(self) -> bool:
+        """Whether it reads text from a source that `checks_numbers`."""
+        reads = (step for step in self.steps if isinstance(step, ReadStep) and step.source.checks_numbers)
+        return any(STRING in nested_types(column.type) for step in reads for column in step.columns)
 
     @property
     def uses_clock(self) -> bool:

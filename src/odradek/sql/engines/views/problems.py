@@ -14,7 +14,7 @@ from odradek.services.core.offset_values import value_name
 from odradek.sql.engines.streaming.processing_log import ProcessingFailure, row_error_handler
 from odradek.sql.engines.unread_spans import SPAN_PREFIX, UNREADABLE_RECORDS, spanned_count
 from odradek.sql.faults import INCOMPLETE, Finding
-from odradek.sql.language.expressions.text_order import NumericTextWarning
+from odradek.sql.language.expressions.text_order import KEEP_ORDER_HINT, NumericTextWarning
 from odradek.sql.language.formats.key_checks import AMBIGUOUS_KEYS
 from odradek.sql.language.rows.change_rows import copy_warnings
 from odradek.sql.language.types.sql_types import Row
@@ -32,7 +32,10 @@ LATE: Final = "view:late"
 REREAD: Final = "view:reread"
 ZONES_CHANGED: Final = "view:zones-changed"
 OVER_LIMIT: Final = "view:over-limit"
-AMBIGUOUS_KEY: Final = "view:ambiguous-key"
+NUMBERS_AS_TEXT: Final = "view:numbers-as-text"
+AMBIGUOUS_KEY: Final = "view:misread-key"
+# The keys that were read while the registry was unreachable. Release 0.7 has counted the ambiguous ones here too.
+UNCHECKED_KEY: Final = "view:ambiguous-key"
 # The time up to which a compute task has applied its conditions on NOW().
 _CLOCK: Final = "view:clock"
 _CLOCK_AHEAD: Final = "view:clock-ahead"
@@ -63,7 +66,7 @@ _UNREADABLE_KEYS_MAX: Final = 20
 _FIRST_UNREADABLE: Final = "view:first-unreadable"
 _LAST_UNREADABLE: Final = "view:last-unreadable"
 # These leave the rows that the view has right, or are not known to have changed one.
-_RISKS: Final = (ZONES_CHANGED, _CLOCK_AHEAD, LATE, AMBIGUOUS_KEY)
+_RISKS: Final = (ZONES_CHANGED, _CLOCK_AHEAD, LATE, UNCHECKED_KEY)
 NO_COMMIT_YET: Final = "The view is empty until it reaches a commit of the database."
 _RECOVERS: Final = "Correct or delete the rows that cause this, and the view recovers."
 _REMEDIES: Final = {
@@ -75,6 +78,7 @@ _REMEDIES: Final = {
     OVER_LIMIT: _RECOVERS,
     UNWRITABLE: f"{_RECOVERS} If the cause is not in the rows, correct it and create the view again.",
     SKIPPED: "Then create the view again.",
+    AMBIGUOUS_KEY: "Then create the view again.",
 }
 _SEE_LOG: Final = "The processing log has the details."
 _RECREATE: Final = "Drop the view and create it again."
@@ -90,7 +94,13 @@ _TEXTS: Final = {
     ZONES_CHANGED: ("Tasks whose time zone rules have changed, so rows at the affected times may be wrong", _RECREATE),
     OVER_LIMIT: ("Results that are NULL because their window or group has too many rows", "EXPLAIN shows the limit."),
     _CLOCK_AHEAD: ("Tasks whose NOW() is ahead of the server's clock, which has stepped back", "Wait, or create the view again."),
-    AMBIGUOUS_KEY: (AMBIGUOUS_KEYS, "Declare the source again with a KEY_FORMAT, which is 'KAFKA' for binary numbers."),
+    **dict.fromkeys(
+        (AMBIGUOUS_KEY, UNCHECKED_KEY), (AMBIGUOUS_KEYS, "Declare the source again with a KEY_FORMAT, which is 'KAFKA' for binary numbers.")
+    ),
+    NUMBERS_AS_TEXT: (
+        "Operands that are text with only numbers or durations, and were ordered alphabetically",
+        f"Replace the view with one that casts them. {KEEP_ORDER_HINT}",
+    ),
     LATE: ("Records that arrived after the retention had deleted their window", "A longer retention would keep those windows."),
 }
 
@@ -213,6 +223,8 @@ class RowProblems:
     def __init__(self, counts: MutableMapping[str, int], log: Callable[[ProcessingFailure], None], step_id: str) -> None:
         # The weight of the row that is being evaluated. Removing a row fails again, which cancels its count.
         self.weight = 1
+        # Whether the text may be that of an inferred column, whose alphabetical order no user has chosen.
+        self.rejects_numbers_as_text = False
         self._counts = counts
         self._log = log
         self._step_id = step_id
@@ -222,6 +234,8 @@ class RowProblems:
 
     def on_error(self, message: str, cause: BaseException | None, row: Row | None) -> None:
         is_warning = isinstance(cause, NumericTextWarning)
+        if is_warning and self.rejects_numbers_as_text:
+            self.count(NUMBERS_AS_TEXT, 1)
         if not is_warning:
             self.count(FAILED, self.weight)
             if sqlstate := sqlstate_of(cause):

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, final
 from odradek.changes.key_changes import new_key_of
 from odradek.sql.engines.adhoc.run import picker
 from odradek.sql.engines.streaming.environment import is_true
-from odradek.sql.engines.streaming.processing_log import ProcessingFailure, RecordPosition, causes_of
+from odradek.sql.engines.streaming.processing_log import ProcessingFailure, RecordPosition, causes_of, unreadable_label
 from odradek.sql.engines.unread_spans import SpanWriter
 from odradek.sql.engines.views.doubts import EventDoubts
 from odradek.sql.engines.views.encoding import Change, key_getter, pack
@@ -22,11 +22,12 @@ from odradek.sql.engines.views.exchange import Exchange, View
 from odradek.sql.engines.views.key_change import KeyChanged
 from odradek.sql.engines.views.operators.change_table import VERSIONS_KEY
 from odradek.sql.engines.views.plan import ReadStep
-from odradek.sql.engines.views.problems import AMBIGUOUS_KEY, UNREADABLE, Problems, key_digest
+from odradek.sql.engines.views.problems import AMBIGUOUS_KEY, UNCHECKED_KEY, UNREADABLE, Problems, key_digest
 from odradek.sql.engines.views.relevance import Relevance
 from odradek.sql.engines.views.source_starts import start_headers
 from odradek.sql.errors import FormatError
 from odradek.sql.language.catalog.model import Source
+from odradek.sql.language.formats.key_ambiguity import UNCHECKED
 from odradek.sql.language.rows.change_rows import ChangeRows
 from odradek.sql.language.rows.source_rows import source_columns
 from odradek.sql.language.types.sql_types import Row
@@ -149,8 +150,8 @@ class Reader:
     def _count_ambiguous_keys(self, records: Sequence[RawRecord]) -> None:
         if (ambiguity_of := self._ambiguity_of) is None:
             return
-        if count := sum(1 for record in records if record.key and ambiguity_of(record.key)):
-            self._problems.count(AMBIGUOUS_KEY, count)
+        for reason in filter(None, (ambiguity_of(record.key) for record in records if record.key)):
+            self._problems.count(UNCHECKED_KEY if reason == UNCHECKED else AMBIGUOUS_KEY, 1)
 
     def _send(self) -> None:
         self._exchange.emit(self._step, self._changes)
@@ -171,7 +172,7 @@ class Reader:
             self._spanned_keys = self._keys_in_spans()
         if is_fault and not self._step.source.is_declared:
             self._problems.note_unreadable_offset(record.offset)
-        self._log_failure(record, error, RecordPosition(record.topic, record.partition, record.offset), is_fault=is_fault)
+        self._log_failure(record, error, is_fault=is_fault)
 
     def _keys_in_spans(self) -> set[str]:
         return set() if self._spans is None else {span.key for span in self._spans.spans() if span.key}
@@ -182,9 +183,11 @@ class Reader:
             self._spanned_keys.remove(digest)
             self._spans.remove_key(digest)
 
-    def _log_failure(self, record: RawRecord, error: FormatError, position: RecordPosition | None = None, *, is_fault: bool = True) -> None:
+    def _log_failure(self, record: RawRecord, error: FormatError, *, is_fault: bool = True) -> None:
         message = f"Failed to read offset {record.offset} of {record.topic}-{record.partition}: {error.message}"
-        self._problems.log(ProcessingFailure("deserialization", message, causes_of(error), record.topic, record.value, record=position))
+        position = RecordPosition(record.topic, record.partition, record.offset)
+        failure = ProcessingFailure("deserialization", message, causes_of(error), record.topic, record.value)
+        self._problems.log(failure._replace(record=None if self._spans is None else position, label=unreadable_label(position, error)))
         if is_fault and is_true(self._view.env.settings.get("ksql.fail.on.deserialization.error")):
             self._context.record = record
             raise error

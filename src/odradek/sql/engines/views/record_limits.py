@@ -69,5 +69,5 @@ class OversizedRows:
 
 
 def oversized_failure(key: Row, size_bytes: int, bytes_max: int) -> ProcessingFailure:
-    message = f"The row with the key {_KEYS.repr(list(key))} takes {size_bytes:,} bytes, but the limit is {bytes_max:,}."
-    return ProcessingFailure("serialization", message, ())
+    problem = f"takes {size_bytes:,} bytes, but the limit is {bytes_max:,}."
+    return ProcessingFailure("serialization", f"The row with the key {_KEYS.repr(list(key))} {problem}", label=f"A row {problem}")

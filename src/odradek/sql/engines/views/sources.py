@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Final
 
 from odradek.client import Header
 from odradek.sql.engines.adhoc.run import picker
+from odradek.sql.errors import FormatError
 from odradek.sql.language.catalog.model import PSEUDO_NAMES, WINDOW_COLUMNS, Source, Upstream
 from odradek.sql.language.catalog.skips import SkipSubject
 from odradek.sql.language.formats.codecs import Formats
+from odradek.sql.language.formats.json_coercion import CoercionError
+from odradek.sql.language.formats.json_rounding import rounded_path
 from odradek.sql.language.rows.source_rows import key_reader, record_reader, source_columns, topic_reader
 from odradek.sql.language.types.schema import Column
-from odradek.sql.language.types.sql_types import DecimalType, Row
+from odradek.sql.language.types.sql_types import DOUBLE, DecimalType, Field, Row, StructType, nested_types
 from odradek.streams.records import RawRecord
 
 # The smallest precision of a decimal in the schema of a change event.
@@ -31,6 +34,8 @@ class ViewSource:
     hidden: frozenset[str]
     # False if the columns were inferred. Text that holds ISO times is then compared by time.
     is_declared: bool = True
+    # For inferred columns in the standard dialect: a double must not round a number, and numbers must not be ordered as text.
+    checks_numbers: bool = False
 
     @property
     def name(self) -> str:
@@ -66,6 +71,12 @@ class ViewSource:
     def skip_subject(self) -> SkipSubject | None:
         return self.definition.skip_subject if self.is_declared else SkipSubject("TOPIC", self.topic, self.topic)
 
+    def checked_doubles(self, names: Collection[str]) -> list[Column]:
+        """Those of these columns whose doubles must be exact."""
+        if not self.checks_numbers or self.definition.value_format.name != "JSON":
+            return []
+        return [column for column in self.definition.schema.values if column.name in names and DOUBLE in nested_types(column.type)]
+
     def open_keys(self, formats: Formats) -> Callable[[bytes | None, Sequence[Header]], Row]:
         return key_reader(self.definition, formats)
 
@@ -73,7 +84,8 @@ class ViewSource:
         """Takes the indexes of the columns to read, in any order. The reader returns None for a deletion."""
         source, names = self.definition, [self.columns[index].name for index in used]
         if not self.is_declared and source.schema.headers:
-            return topic_reader(source, formats, used)
+            read_row, doubles = topic_reader(source, formats, used), self.checked_doubles(names)
+            return _without_rounding(read_row, source, doubles) if doubles else read_row
         plain = {one.name for one in (*source.schema.keys, *source.schema.values)}
         if source.window is None and source.timestamp is None and {*names} <= plain:
             return _plain_reader(source, formats, names)
@@ -100,6 +112,19 @@ def _widened(column: Column) -> Column:
     if isinstance(column.type, DecimalType) and column.type.precision < _EVENT_PRECISION:
         return replace(column, type=DecimalType(_EVENT_PRECISION, column.type.scale))
     return column
+
+
+def _without_rounding(read: Callable[[RawRecord], Row], source: Source, columns: Sequence[Column]) -> Callable[[RawRecord], Row]:
+    row_type = StructType(tuple(Field(column.name, column.type) for column in columns))
+
+    def read_exactly(record: RawRecord) -> Row:
+        row = read(record)
+        if record.value is not None and (path := rounded_path(record.value, row_type)) is not None:
+            error = CoercionError("A double would round the number", path)
+            raise FormatError(f"Failed to deserialize value from topic: {source.topic}. {error}") from error
+        return row
+
+    return read_exactly
 
 
 def _plain_reader(source: Source, formats: Formats, names: Sequence[str]) -> Callable[[RawRecord], Row | None]:

@@ -15,7 +15,7 @@ from odradek.sql.language.codegen.writer import Writer
 from odradek.sql.language.expressions import typed
 from odradek.sql.language.expressions.checker import check_value
 from odradek.sql.language.expressions.scope import Scope
-from odradek.sql.language.expressions.text_order import sampled_arguments
+from odradek.sql.language.expressions.text_order import has_chosen_order, sampled_arguments
 from odradek.sql.language.functions.registry import Functions
 from odradek.sql.language.syntax.expressions import Expression, FunctionCall
 from odradek.sql.language.types.sql_types import STRING
@@ -55,6 +55,7 @@ def compile_stages(
     if not (stages or sorted_text) and list(given) == list(columns):
         return lambda changes: changes
     slots, width = slots_of(given), len(given)
+    chosen = {target for _, expression, target in stages if has_chosen_order(expression)}
     writer, scope = Writer(problems.on_error), scope_of(slots, functions)
     with writer.function(["changes"]) as name:
         writer.line("result = []")
@@ -72,7 +73,7 @@ def compile_stages(
                     slots[target], width = width, width + 1
                 else:
                     writer.line(f"if not {value.test}: continue" if kind == "filter" else f"weight *= {value.full}")
-            for column in sorted_text:
+            for column in (column for column in sorted_text if column not in chosen):
                 # This writes the check for text that holds only numbers.
                 writer.value(sampled_arguments(FunctionCall("MIN", (column,)), [check_value(column, scope)])[0])
             writer.line(f"result.append(({tuple_text(f'row[{slots[column]}]' for column in columns)}, weight))")

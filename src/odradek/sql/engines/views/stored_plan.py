@@ -161,6 +161,8 @@ class _Encoder:
                 del fields["function_revision"]
             if fields.get("checks_keys") is False:
                 del fields["checks_keys"]
+            if fields.get("checks_numbers") is False:
+                del fields["checks_numbers"]
             if fields.get("likely_format") == "":
                 del fields["likely_format"]
             self._indexes[id(value)] = len(self.objects)

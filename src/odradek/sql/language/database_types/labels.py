@@ -17,6 +17,7 @@ from math import prod
 from typing import Final, NamedTuple, TypeAlias, final
 
 from odradek.changes.source_types import SourceType
+from odradek.sql.errors import NotSupported
 from odradek.sql.language.functions.regexes import like_matcher
 from odradek.sql.language.functions.source.mysql_collations import Collation, collation_named
 from odradek.sql.language.types.sql_types import DATE, TIME, TIME_US, TIMESTAMP, TIMESTAMP_TZ, TIMESTAMP_US, SqlType, is_number
@@ -174,6 +175,12 @@ class LabelRules:
 
     def note_integer_division(self) -> None:
         self._warn_once(_DIVISION_WARNING)
+
+    def reject_integer_division(self) -> None:
+        """For a new statement of the standard dialect. A stored one must still be bound, so the binder only notes the division."""
+        if _DIVISION_WARNING in self.warnings:
+            hint = "Multiply the first operand by 1.0 to keep the fraction, or write div(a, b) to drop it."
+            raise NotSupported("A query of MySQL's tables cannot divide two integers: 7 / 2 is 3.5 in MySQL, and 3 here.", hint=hint)
 
     def note_wider_type(self) -> None:
         self._warn_once(_WIDER_TYPE_WARNING)

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from typing import Final, final
 
 from odradek.sql.language.expressions.typed import Constant, OrderedText, TextOrdering, Typed
-from odradek.sql.language.syntax.expressions import ColumnRef, Expression, FunctionCall, rewrite
+from odradek.sql.language.syntax.expressions import Cast, ColumnRef, Expression, FunctionCall, rewrite
 from odradek.sql.language.syntax.formatting import format_expression, quoted_if_needed
 from odradek.sql.language.types.sql_types import STRING, ArrayType, Row
 
@@ -19,6 +19,7 @@ DURATION: Final = r"PT-?\d+(\.\d+)?S"
 # Placeholders for a missing number count as neither numbers nor other text.
 MISSING: Final = ("", "-", "NA", "N/A", "n/a", "NULL", "null")
 SAMPLE_SIZE: Final = 1_000
+KEEP_ORDER_HINT: Final = "To keep the alphabetical order, cast it to text, or declare it with CREATE STREAM."
 _NUMBER_LENGTH_MAX: Final = 100
 _ORDERED_ARGUMENTS: Final = {
     **dict.fromkeys(("MIN", "MAX", "TOPK", "TOPKDISTINCT", "ARRAY_MIN", "ARRAY_MAX", "ARRAY_SORT"), slice(1)),
@@ -36,6 +37,10 @@ def operand_text(expression: Expression) -> str:
         expression = expression.arguments[0]
     unqualified = rewrite(expression, lambda node: ColumnRef(node.name) if isinstance(node, ColumnRef) else None)
     return format_expression(unqualified, quoted_if_needed)
+
+
+def has_chosen_order(operand: Expression) -> bool:
+    return isinstance(operand, Cast) and operand.type == STRING
 
 
 def warning_for(text: str, target: str = "DOUBLE") -> str:
@@ -61,7 +66,7 @@ def sampled_arguments(call: FunctionCall, arguments: Sequence[Typed]) -> Sequenc
 def sampled_operands(written: Sequence[Expression], operands: Sequence[Typed]) -> Sequence[Typed]:
     """Mark values that are ordered among each other, if they are text and no constant among them rules out numbers."""
     varying = [expression for expression, one in zip(written, operands, strict=False) if not isinstance(one, Constant)]
-    if not varying or any(one.type not in (STRING, ArrayType(STRING)) for one in operands):
+    if not varying or any(map(has_chosen_order, written)) or any(one.type not in (STRING, ArrayType(STRING)) for one in operands):
         return operands
     constants = tuple(one.value for one in operands if isinstance(one, Constant) and isinstance(one.value, str))
     if not all(map(_is_number, constants)):

@@ -20,7 +20,7 @@ _RELOAD_S: Final = 1.0
 _RELOAD_AFTER_FAILURE_S: Final = 60.0
 # A producer registers its schema just before its first key, so the first few different ids do not wait for the next reload.
 _IMMEDIATE_LOADS_MAX: Final = 4
-_UNCHECKED: Final = (
+UNCHECKED: Final = (
     "The key may start with a schema id, but the schema registry is unreachable. "
     f"{REDECLARE} with KEY_FORMAT = 'KAFKA' if the keys are binary numbers."
 )
@@ -48,7 +48,7 @@ class KeyAmbiguity:
         prefix = data[:FRAME_BYTES]
         if prefix not in self._reasons and self._is_load_due(prefix):
             self._load(self._registry)
-        return self._reasons.get(prefix, _UNCHECKED if self._is_unreachable and not self._is_binary else None)
+        return self._reasons.get(prefix, UNCHECKED if self._is_unreachable and not self._is_binary else None)
 
     def _is_load_due(self, prefix: bytes) -> bool:
         if len(self._first_prefixes) < _IMMEDIATE_LOADS_MAX and prefix not in self._first_prefixes and not self._is_unreachable:

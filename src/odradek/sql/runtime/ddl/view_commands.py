@@ -247,7 +247,10 @@ def _new_plan(statement: CreateView, clause: WithClause, catalog: Catalog, facts
     kept_key = [one.name for one in old.schema.keys] if (old := catalog.sources.get(statement.name)) else []
     query = sources.expand(statement.query if facts.replanned is None else with_former_columns(statement.query, catalog))
     retention_ms, may_have_state = clause.duration_ms("RETENTION"), facts.view_may_have_state
-    view = plan_view(query, sources.find, facts.functions, retention_ms=retention_ms, kept_key=kept_key, keeps_first_rules=may_have_state)
+    is_new = facts.replanned is None and not facts.is_replay
+    view = plan_view(
+        query, sources.find, facts.functions, retention_ms=retention_ms, kept_key=kept_key, keeps_first_rules=may_have_state, is_new=is_new
+    )
     require_collations(view)
     if not may_have_state and facts.replanned is None:
         check_expiry(statement, view, catalog, facts.dialect)

@@ -14,7 +14,7 @@ from odradek.sql.language.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.expressions.coercion import common_type
 from odradek.sql.language.types.schema import Column, Schema
-from odradek.sql.language.types.sql_types import is_number
+from odradek.sql.language.types.sql_types import DOUBLE, NUMERIC, is_number, nested_types
 from odradek.sql.runtime.ddl.view_query import view_plan_of
 
 
@@ -93,4 +93,9 @@ def _used_columns(step: ReadStep) -> list[Column]:
 
 
 def _is_wider(column: Column, other: Column) -> bool:
-    return column.type != other.type and common_type(column.type, other.type) == column.type
+    """Among inferred types, a numeric holds the numbers that a double would round."""
+    if NUMERIC in nested_types(other.type) and DOUBLE in nested_types(column.type):
+        return False
+    return (column.type, other.type) == (NUMERIC, DOUBLE) or (
+        column.type != other.type and common_type(column.type, other.type) == column.type
+    )

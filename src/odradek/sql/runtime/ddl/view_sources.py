@@ -42,7 +42,8 @@ class ViewSources:
         if not is_declared:
             source = self._fitting_known_records(source)
             check_column_names(source.schema.columns, PSEUDO_NAMES)
-            return replace(declared(source, hidden=PSEUDO_NAMES | {"ROWHEADERS"}), is_declared=False)
+            topic = declared(source, hidden=PSEUDO_NAMES | {"ROWHEADERS"})
+            return replace(topic, is_declared=False, checks_numbers=self._facts.dialect.is_standard)
         self.declared[source.name] = source
         source = with_wide_decimals(source)
         row_id = [one for one in source.schema.keys if one not in source.visible_columns]

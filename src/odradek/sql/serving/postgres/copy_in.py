@@ -15,6 +15,7 @@ from odradek.sql.language.dialect import Dialect
 from odradek.sql.language.syntax.tokens import scan
 from odradek.sql.language.types.schema import Column
 from odradek.sql.serving.postgres.commands import CopyIn, stored_name
+from odradek.sql.serving.postgres.repeated_keys import RepeatedKeys
 from odradek.sql.serving.postgres.system_catalog.catalog_relations import star_columns
 from odradek.sql.serving.postgres.wire import messages
 from odradek.sql.serving.postgres.wire.copy_formats import BinaryReader, Fields, LineReader
@@ -36,10 +37,12 @@ class CopyLoader:
             column_decoder(one.type, dialect, is_binary=command.options.is_binary, is_real=one.name in reals) for one in self.columns
         ]
         self._encode = row_encoder(source, environment)
+        self._keys = RepeatedKeys(source) if source.kind == "TABLE" and dialect.is_standard else None
 
     def records(self, data: bytes, *, is_last: bool) -> list[InsertRecord]:
         try:
-            return [self._encode(self._row(fields)) for fields in self._reader.rows(data, is_last=is_last)]
+            records = (self._encode(self._row(fields)) for fields in self._reader.rows(data, is_last=is_last))
+            return list(records if self._keys is None else map(self._keys.checked, records))
         except (PostgresError, SqlError) as error:
             code, reason = (error.code, str(error)) if isinstance(error, PostgresError) else (messages.DATA_EXCEPTION, error.message)
             code = messages.NOT_NULL_VIOLATION if isinstance(error, NullKey) else code

@@ -16,7 +16,15 @@ from odradek.sql.results import Rows
 from odradek.sql.serving.postgres.commands import CatalogQuery, Command
 from odradek.sql.serving.postgres.wire import messages
 from odradek.sql.serving.postgres.wire.messages import DATA_EXCEPTION, LIMIT_EXCEEDED, NOT_SUPPORTED, PROTOCOL_VIOLATION, PostgresError
-from odradek.sql.serving.postgres.wire.result_values import ENCODING_ERRORS, Encoder, column_encoder, column_name, result_type
+from odradek.sql.serving.postgres.wire.result_values import (
+    ENCODING_ERRORS,
+    Encoder,
+    TimeOutsideDay,
+    column_encoder,
+    column_name,
+    result_type,
+)
+from odradek.sql.sqlstates import DATETIME_OVERFLOW
 
 # Fewer rows are encoded faster one by one.
 _ROWS_BY_COLUMN_MIN: Final = 4
@@ -151,6 +159,11 @@ def _out_of_range(columns: Sequence[Column], encoders: Sequence[Callable[[Any], 
         try:
             if value is not None:
                 encode_value(value)
+        except TimeOutsideDay:
+            message = (
+                f"the column {column.standard_name} has a time that is negative or after 24:00:00, which PostgreSQL's time cannot hold"
+            )
+            return PostgresError(DATETIME_OVERFLOW, message, hint="Cast it to interval or text.")
         except ENCODING_ERRORS:
             names.append(column.name)
     hint = (

@@ -67,6 +67,8 @@ def bind_query(
     binder = Binder(find_table, functions, is_three_valued=is_three_valued)
     try:
         bound = binder.bind(query)
+        if functions.dialect.is_standard:
+            binder.labels.reject_integer_division()
         return BoundQuery(bound, binder.scans, binder.labels.warnings, binder.labels.comparison_count > 0)
     finally:
         for scan in binder.scans:

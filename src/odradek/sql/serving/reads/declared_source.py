@@ -29,6 +29,7 @@ from odradek.sql.engines.columnar.table_writer import TableWriter
 from odradek.sql.errors import FormatError
 from odradek.sql.language.catalog import model
 from odradek.sql.language.formats.codecs import Formats
+from odradek.sql.language.formats.key_ambiguity import UNCHECKED
 from odradek.sql.language.functions.values import hashable
 from odradek.sql.language.rows.partial_rows import partial_reader
 from odradek.sql.language.rows.source_rows import key_reader, query_columns, record_reader, source_columns, warning_reader
@@ -205,6 +206,8 @@ class DeclaredSource:
             yield found
 
     def _warn_of_key(self, record: ConsumerRecord, reason: str) -> None:
+        if reason != UNCHECKED:
+            self._run.check_fault(f"A key of {self._source.name} was read as a binary number: {location(record)}. {reason}")
         self._run.report(f"Keys of {self._source.name} that were read as binary numbers, which may be wrong", location(record), reason)
 
     def _table_records(self, ranges: Ranges) -> Iterator[list[ConsumerRecord]]:

@@ -38,8 +38,8 @@ from odradek.sql.language.catalog.skips import SKIPPED_SCHEMA
 from odradek.sql.language.formats.codecs import Formats
 from odradek.sql.language.functions.registry import Functions
 from odradek.sql.language.syntax.expressions import ColumnRef
-from odradek.sql.language.syntax.parameters import with_fixed_clock
-from odradek.sql.language.syntax.queries import Join, Query, Select, SelectExpression, SourceRef
+from odradek.sql.language.syntax.parameters import nodes_of, with_fixed_clock
+from odradek.sql.language.syntax.queries import AllColumns, Join, Query, Select, SelectExpression, SourceRef
 from odradek.sql.language.types.schema import Column
 from odradek.sql.language.types.sql_types import BYTES
 from odradek.sql.results import Rows
@@ -121,6 +121,10 @@ def _stops_at_limit(query: Query) -> bool:
     return isinstance(first, SourceRef)
 
 
+def _is_star(node: object) -> bool:
+    return isinstance(node, AllColumns) or (isinstance(node, ColumnRef) and (node.may_be_row or node.name == "*"))
+
+
 def _is_preview(query: Query) -> bool:
     """Return whether a query is `SELECT columns FROM source LIMIT n`, which computes nothing from the values."""
     if not (isinstance(query, Select) and isinstance(query.source, SourceRef) and query.limit is not None):
@@ -181,6 +185,7 @@ class _RunningQuery:
             except SqlError as error:
                 if self._plan_count > RESTARTS_MAX or not self._search(error, program):
                     raise
+        self._run.has_star = any(map(_is_star, nodes_of(planned.query)))
         may_stop_early = _stops_at_limit(self._query)
         self._execution = Execution(translated, program, self._context.spill_bytes, may_stop_early=may_stop_early, user=self._context.user)
         if self._query.limit != 0:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from operator import attrgetter
 from typing import Final, final
 
@@ -18,6 +19,7 @@ from odradek.sql.language.formats.codecs import Formats
 from odradek.sql.language.rows.source_rows import timestamp_converter
 from odradek.sql.language.types.sql_types import BIGINT
 from odradek.streams.records import RawRecord
+from odradek.tables.rounded_numbers import has_only_exact_doubles, has_rounded_numbers
 
 _METADATA: Final = {"ROWTIME": attrgetter("timestamp_ms"), "ROWPARTITION": attrgetter("partition"), "ROWOFFSET": attrgetter("offset")}
 
@@ -35,7 +37,14 @@ def open_decoder(step: ReadStep, formats: Formats) -> SourceDecoder | None:
     values = value_decoder(source, used, formats) if reads_values else None
     if reads_values and values is None:
         return None
+    if values is not None and step.source.checked_doubles(used):
+        values = values._replace(decode=partial(_unless_rounded, values.decode))
     return SourceDecoder(source, names, KeyDecoder(source, used, formats) if reads_keys else None, values, is_topic=is_topic)
+
+
+def _unless_rounded(decode: Callable[[pa.Array], list[pa.Array] | None], values: pa.Array) -> list[pa.Array] | None:
+    arrays = decode(values)
+    return None if arrays is None or has_rounded_numbers(values) or not all(map(has_only_exact_doubles, arrays)) else arrays
 
 
 def _supported_names(source: Source) -> set[str]:

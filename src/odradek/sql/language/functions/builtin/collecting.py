@@ -104,7 +104,8 @@ def _list_accumulator(site: CallSite, limit: int = ELEMENTS_MAX + 1) -> Accumula
 
 @library.declare("COLLECT_LIST", "T value -> ARRAY<T>", "COLLECT_LIST(x)")
 def _collect_list(site: CallSite) -> Accumulator:
-    """Collects the values, including NULLs. Values beyond `ksql.functions.collect_list.limit` are ignored with a warning."""
+    """Collects the values, including NULLs. Values beyond `ksql.functions.collect_list.limit` are ignored, which fails an ad hoc
+    query of the standard dialect."""
     limit = _configured_limit(site, "collect_list")
     return replace(_list_accumulator(site, limit), accepts_null=True, caveat=_limit_caveat("collect_list", limit))
 
@@ -128,7 +129,7 @@ def _median(site: CallSite) -> Accumulator:
 @library.declare("COLLECT_SET", "T value -> ARRAY<T>", "COLLECT_SET(x)")
 def _collect_set(site: CallSite) -> Accumulator:
     """Collects the distinct values, including NULL, in order of first appearance. Values beyond `ksql.functions.collect_set.limit` are
-    ignored with a warning."""
+    ignored, which fails an ad hoc query of the standard dialect."""
     limit, array_type = _configured_limit(site, "collect_set"), ArrayType(site.types[0])
     append, find = _list_accumulator(site, limit).add, _finder(site.types[0])
 
@@ -258,8 +259,8 @@ def _earliest(site: CallSite) -> Accumulator:
 
 @library.declare("HISTOGRAM", "STRING value -> MAP<STRING, BIGINT>", "HISTOGRAM(IFNULL(CAST(x AS STRING), 'none'))")
 def _histogram(site: CallSite) -> Accumulator:
-    """Counts each distinct value. New values beyond `ksql.functions.histogram.limit` are ignored with a warning. The default is 1,000
-    in a streaming query, which writes the whole map with each update."""
+    """Counts each distinct value. New values beyond `ksql.functions.histogram.limit` are ignored, which fails an ad hoc query of the
+    standard dialect. The default is 1,000 in a streaming query, which writes the whole map with each update."""
     limit = _configured_limit(site, "histogram", -1 if site.in_memory else _HISTOGRAM_KEYS_MAX)
 
     def merge(counts: dict[Any, int], changes: dict[Any, int]) -> dict[Any, int]:

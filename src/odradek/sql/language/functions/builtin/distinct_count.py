@@ -95,6 +95,6 @@ def _approximate_count(site: CallSite) -> Accumulator:
 
 @library.declare("COUNT_DISTINCT", "ANY value -> BIGINT", "COUNT_DISTINCT(x)")
 def _count_distinct(site: CallSite) -> Accumulator:
-    """Like APPROX_COUNT_DISTINCT, with a warning once a count is an estimate."""
+    """Like APPROX_COUNT_DISTINCT, but an estimate gives a warning, or fails an ad hoc query of the standard dialect."""
     text = "a count above 2,047 is an estimate. COUNT(DISTINCT x) is exact, and APPROX_COUNT_DISTINCT(x) estimates without this warning"
     return replace(_approximate_count(site), caveat=lambda state: text if len(state) == _REGISTERS else None)

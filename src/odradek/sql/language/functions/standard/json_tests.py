@@ -9,7 +9,7 @@ from odradek.sql.language.functions.standard.documents import with_valid_escapes
 from odradek.sql.language.functions.standard.library import define, latest_scalars
 from odradek.sql.language.syntax.expressions import IS_JSON
 
-_CONTAINERS: Final = {dict: "object", list: "array"}
+_CONTAINERS: Final[dict[type, str]] = {dict: "object", list: "array"}
 
 
 def _reject(word: str) -> NoReturn:

@@ -30,10 +30,15 @@ Encoder = Callable[[Any], bytes]
 
 ENCODING_ERRORS: Final = (ArithmeticError, ValueError, struct.error)
 DAY_MS: Final = 86_400_000
+_DAY_LENGTHS: Final = {"TIME": DAY_MS, "TIME_US": DAY_MS * 1000}
 # PostgreSQL counts binary dates and timestamps from 2000-01-01.
 EPOCH_DAYS: Final = 10_957
 EPOCH_MICROS: Final = EPOCH_DAYS * DAY_MS * 1000
 EPOCH: Final = datetime.datetime(1970, 1, 1)
+
+
+class TimeOutsideDay(ValueError):
+    """MySQL's TIME is a duration. Drivers misread such a value as a `time`, or reject it."""
 
 
 class PostgresType(NamedTuple):
@@ -131,7 +136,17 @@ def special_encoder(column: Column, dialect: Dialect, *, is_binary: bool) -> Enc
 
 def column_encoder(column: Column, dialect: Dialect, *, is_binary: bool) -> Encoder:
     """The encoder raises one of ENCODING_ERRORS for a value that the column's type cannot hold."""
-    return special_encoder(column, dialect, is_binary=is_binary) or encoder(column.type, dialect, is_binary=is_binary)
+    encode = special_encoder(column, dialect, is_binary=is_binary) or encoder(column.type, dialect, is_binary=is_binary)
+    item = column.type.item if isinstance(column.type, ArrayType) else column.type
+    if (day_length := _DAY_LENGTHS.get(item.base)) is None:
+        return encode
+
+    def encode_time(value: Any) -> bytes:
+        if any(time is not None and not 0 <= time <= day_length for time in (value if isinstance(value, list) else [value])):
+            raise TimeOutsideDay
+        return encode(value)
+
+    return encode_time
 
 
 def type_modifier(sql_type: SqlType) -> int:

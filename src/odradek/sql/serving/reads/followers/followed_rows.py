@@ -25,6 +25,7 @@ from odradek.sql.language.binder.semantics import semantics_of
 from odradek.sql.language.catalog.model import PSEUDO_COLUMNS, Source
 from odradek.sql.language.codegen.writer import failing
 from odradek.sql.language.formats.codecs import Formats
+from odradek.sql.language.formats.key_ambiguity import UNCHECKED
 from odradek.sql.language.formats.key_checks import AMBIGUOUS_KEYS
 from odradek.sql.language.functions.registry import Functions
 from odradek.sql.language.rows.change_rows import ChangeRow, ChangeRows
@@ -89,7 +90,7 @@ class FollowedRows:
         if source.value_format.is_debezium:
             self._captured = ChangeRows(source, formats, used, lambda record, error: None)
         else:
-            self._read = warning_reader(source, formats, used, lambda _, reason: self.warn_once(AMBIGUOUS_KEYS, reason, None))
+            self._read = warning_reader(source, formats, used, self._on_ambiguous_key)
             self._read_key = key_reader(source, formats)
         self._as_stored = picker(list(map(source_columns(source).index, projection.stored_columns)))
 
@@ -167,6 +168,9 @@ class FollowedRows:
         if what not in self._problems:
             self._problems.add(what)
             self._report([Finding(f"{what}: {detail}", sqlstate)])
+
+    def _on_ambiguous_key(self, _: object, reason: str) -> None:
+        self.warn_once(AMBIGUOUS_KEYS, reason, None if reason == UNCHECKED else INCOMPLETE)
 
     def _on_error(self, message: str, cause: BaseException, row: Row) -> None:
         self.warn_once("An expression may be wrong or NULL", message, None if isinstance(cause, Warning) else INCOMPLETE)

@@ -1,0 +1,149 @@
+"""In the standard dialect, a number keeps its value, and a result that would be wrong is an error."""
+
+import json
+import re
+from decimal import Decimal
+
+import psycopg
+import pytest
+
+from odradek.sql.engines.adhoc import topics
+from odradek.sql.engines.views.reader import COLUMN_RECORDS_MIN
+from odradek.sql.language.dialect import Dialect
+from odradek.sql.language.types.schema import Column
+from odradek.sql.language.types.sql_types import TIME_US
+from odradek.sql.serving.postgres.portal import values_encoder
+from odradek.sql.serving.postgres.wire.messages import PostgresError
+from odradek.sql.serving.reads import running
+from tests.sql.serving.sessions.test_skipped_records import platform as platform
+from tests.sql.serving.sessions.test_skipped_records import server as server
+from tests.support.polling import eventually
+
+LONG = "1.234567890123456789"
+
+
+@pytest.fixture
+def postgres(server):
+    with psycopg.connect(f"host=127.0.0.1 port={server.postgres_port} dbname=standard", autocommit=True) as connection:
+        yield connection
+
+
+def with_n(text):
+    return b'{"n": %s, "inner": {"n": [%s]}}' % (text.encode(), text.encode())
+
+
+@pytest.mark.parametrize("long", [LONG, "9007199254740993", "1" + "0" * 39 + "1"])
+@pytest.mark.parametrize("is_sampled", [True, False])
+def test_long_number_makes_its_column_a_numeric(platform, monkeypatch, long, is_sampled):
+    monkeypatch.setattr(topics, "SAMPLE_RECORDS", 100 if is_sampled else 2)
+    texts = ["0.5", "0.1", long, "0.25", "2.5"]
+    platform.send(*map(with_n, texts))
+
+    for column in ("n", '"inner".n[1]'):
+        assert platform.read(f'SELECT {column} FROM "{platform.topic}" ORDER BY rowoffset') == [(Decimal(text),) for text in texts]
+
+
+def test_doubles_stay_doubles(platform):
+    platform.send(*map(with_n, ["0.12345678901234566", "0.10000000000000001", "1e300", str(2**60)]))
+    assert platform.read(f'SELECT n FROM "{platform.topic}" ORDER BY rowoffset') == [(0.12345678901234566,), (0.1,), (1e300,), (2.0**60,)]
+
+
+def test_long_number_keeps_its_digits_as_text(platform):
+    platform.send(b'{"n": "a"}', with_n(LONG))
+    assert platform.read(f'SELECT n FROM "{platform.topic}" ORDER BY rowoffset') == [("a",), (LONG,)]
+
+
+@pytest.mark.parametrize("count", [1, 2 * COLUMN_RECORDS_MIN])
+def test_view_fails_on_a_long_number_until_it_is_replaced(platform, count):
+    total = f'SELECT sum(n) AS n FROM "{platform.topic}"'
+    platform.send(with_n("0.5"))
+    platform.create_view("total", total)
+    platform.sql.execute("PAUSE total")
+    platform.send(*[with_n("0.5")] * count, with_n(LONG))
+    platform.sql.execute("RESUME total")
+
+    error = platform.view("total")
+    assert re.search("would round the number.*CREATE OR REPLACE", error), error
+
+    platform.sql.execute(f"CREATE OR REPLACE MATERIALIZED VIEW total AS {total}")
+    assert platform.view("total") == [(Decimal(LONG) + Decimal("0.5") * (count + 1),)]
+
+
+def test_inferred_numbers_in_quotes_need_a_cast(platform):
+    platform.send(*(json.dumps({"n": text}).encode() for text in ("9", "100", "25")))
+    source = f'"{platform.topic}"'
+    platform.sql.execute(f"CREATE STREAM declared (n text) WITH (KAFKA_TOPIC = '{platform.topic}', FORMAT = 'JSON')")
+    platform.create_view("wrong", f"SELECT max(n) AS n FROM {source}")
+    platform.create_view("as_text", f"SELECT max(n::text) AS n FROM {source}")
+
+    for query in ("SELECT max(n) FROM {}", "SELECT n FROM {} ORDER BY n", "SELECT max(m) FROM (SELECT n AS m FROM {}) s"):
+        assert "would be wrong" in platform.read(query.format(source))
+    assert "would be wrong" in platform.view("wrong")
+    assert platform.read(f"SELECT max(CAST(n AS DOUBLE)) FROM {source}") == [(100,)]
+    assert platform.read(f"SELECT max(n::text) FROM {source}") == platform.view("as_text") == [("9",)]
+    assert platform.read(f"SELECT n FROM {source} WHERE n::text > '2' ORDER BY n::text") == [("25",), ("9",)]
+    assert platform.read("SELECT max(n) FROM declared")[0] == ("9",)
+
+
+def test_star_fails_if_a_field_appears_after_the_first_rows(platform, monkeypatch):
+    monkeypatch.setattr(topics, "SAMPLE_RECORDS", 2)
+    monkeypatch.setattr(running, "RESTARTS_MAX", 0)
+    platform.send(b'{"n": 1}', b'{"n": 2, "late": 3}', b'{"n": 4}')
+
+    assert "lacks the field 'late'" in platform.read(f'SELECT * FROM "{platform.topic}"')
+    assert platform.read(f'SELECT n FROM "{platform.topic}"') == [(1,), (2,), (4,)]
+
+
+def test_count_fails_if_it_is_an_estimate(platform):
+    assert "would be wrong" in platform.read("SELECT count_distinct(n) FROM generate_series(1, 200000) n")
+
+
+@pytest.mark.parametrize("is_binary", [False, True])
+def test_time_outside_its_day_is_an_error(is_binary):
+    encode = values_encoder([Column("T", TIME_US)], Dialect(True), [is_binary])
+
+    assert encode((86_400_000_000,))
+    for micros in (-5_400_000_000, 86_400_000_001):
+        with pytest.raises(PostgresError, match="negative or after 24:00:00") as raised:
+            encode((micros,))
+        assert raised.value.code == "22008"
+
+
+def test_copy_rejects_a_repeated_key(postgres):
+    postgres.execute("CREATE TABLE people (id int PRIMARY KEY, name text)")
+
+    with pytest.raises(psycopg.errors.UniqueViolation, match="line 3"), postgres.cursor().copy("COPY people FROM STDIN") as copy:
+        copy.write("1\ta\n2\tb\n1\tc\n")
+
+    for name in "ab":
+        with postgres.cursor().copy("COPY people FROM STDIN") as copy:
+            copy.write(f"1\t{name}\n")
+    assert postgres.execute("SELECT * FROM people").fetchall() == [(1, "b")]
+
+
+def test_table_without_a_key_gains_a_column(postgres):
+    postgres.execute("CREATE TABLE people (id bigint)")
+    postgres.execute("INSERT INTO people VALUES (1)")
+
+    postgres.execute('ALTER TABLE "public"."people" ADD COLUMN "name" varchar, ADD COLUMN "bornAt" timestamp with time zone')
+
+    postgres.execute("INSERT INTO people (id, name) VALUES (2, 'b')")
+    result = postgres.execute("SELECT * FROM people ORDER BY id")
+    assert (result.fetchall(), result.description[2].name) == ([(1, None, None), (2, "b", None)], "bornAt")
+
+
+def test_processing_log_has_no_values(platform, server):
+    secret = "4111-1111"
+    platform.declare()
+    platform.create_view("parsed", f"SELECT page::int + 987654 AS a, n FROM clicks WHERE page <> '{secret}x'")
+    platform.sql.execute("CREATE STREAM copied AS SELECT page::int AS a, n FROM clicks")
+    platform.send(json.dumps({"page": secret}).encode(), json.dumps({"n": secret}).encode())
+
+    def entries():
+        return platform.read(f'SELECT rowvalue FROM "{server.engine.services.processing_log.topic}"')
+
+    eventually(lambda: len(entries()), 4)
+    logged = " ".join(text for (text,) in entries())
+    assert (secret in logged, "+ 987654" in logged) == (False, False)
+    assert (logged.count(f"offset 1 of {platform.topic}-0: the value at $.N"), logged.count("CAST(PAGE AS")) == (2, 2)
+    assert secret in platform.view("parsed")
