@@ -29,10 +29,10 @@ def encoded(row):
     return f'{{"a": {json.dumps(a)}, "b": {json.dumps(b)}, "d": {"null" if d is None else d}, "s": {json.dumps(s)}}}'.encode()
 
 
-def load(platform, oracle, rng, name, *, is_declared):
+def load(platform, oracle, rng, name, *, is_declared, has_other_types):
     """Return the name to read, and give the oracle only the readable records."""
     topic, rows = platform.broker.create_topic(), [tuple(map(rng.choice, VALUES)) for _ in range(rng.randrange(5, 13))]
-    records = [*map(encoded, rows), *rng.choices(NOT_JSON + OTHER_TYPES * is_declared, k=rng.randint(1, UNREADABLE_MAX))]
+    records = [*map(encoded, rows), *rng.choices(NOT_JSON + OTHER_TYPES * has_other_types, k=rng.randint(1, UNREADABLE_MAX))]
     with Producer(platform.broker.bootstrap) as producer:
         for record in (encoded(FIRST_ROW), *rng.sample(records, len(records))):
             producer.send(topic, record)
@@ -41,13 +41,14 @@ def load(platform, oracle, rng, name, *, is_declared):
     if not is_declared:
         return f'(SELECT a, b, d, s FROM "{topic}")'
     platform.sql.execute(f"CREATE STREAM {name} (a bigint, b bigint, d numeric, s text) WITH (KAFKA_TOPIC = '{topic}', FORMAT = 'JSON')")
-    return name
+    # A value of another type makes its record unreadable only for a query that uses the column.
+    return f"(SELECT a, b, d, s FROM {name} WHERE coalesce(a, 0) >= 0)" if has_other_types else name
 
 
 def test_result_is_an_error_until_it_is_that_of_the_readable_records(platform):
     rng = random.Random(SEED)
     oracle = duckdb.connect(config={"threads": 1, "default_null_order": "nulls_last_on_asc_first_on_desc"})
-    sources = {name: load(platform, oracle, rng, name, is_declared=name != "T3") for name in TABLES}
+    sources = {name: load(platform, oracle, rng, name, is_declared=name != "T3", has_other_types=name == "T2") for name in TABLES}
 
     def on_topics(query):
         return re.sub(r"\bT\d\b", lambda name: sources[name[0]], query)
