@@ -27,7 +27,10 @@ ROUNDS: Final = 3
 
 def pull(broker: Broker, directory: Path, duration_s: float) -> tuple[float, float]:
     """Pull queries and `/info` requests per second over one HTTP/1.1 connection, in the best of a few rounds."""
-    with ServerProcess(broker.address, directory / "sql", {"auto.offset.reset": "earliest"}) as running, connect(running.url) as sql:
+    with (
+        ServerProcess(broker.address, directory / "sql", {"auto.offset.reset": "earliest", "ksql.dialect": "ksqldb"}) as running,
+        connect(running.url) as sql,
+    ):
         sql.execute("CREATE SOURCE TABLE tiers (k STRING PRIMARY KEY, tier STRING) WITH (KAFKA_TOPIC='users', VALUE_FORMAT='JSON')")
         deadline_s = time.monotonic() + streams.RUN_S_MAX
         while len(list(sql.execute("SELECT k FROM tiers"))) < streams.USER_COUNT:

@@ -57,7 +57,7 @@ def main() -> None:
             server = stack.enter_context(
                 ServerProcess((cluster if words else unsecured).bootstrap, directory / f"s{number}", settings, words)
             )
-            with connect(server.url, user=login("team")) as sql:
+            with connect(server.url, user=login("team"), dialect="ksqldb") as sql:
                 sql.execute(SETUP.replace("team-", f"team-{number}")).fetchall()
             servers.append((server, {"Authorization": basic_authorization(*login("team"))} if words else {}))
         rounds = [[lookup_cpu_us(*one) for one in servers] for _ in range(ROUNDS)]

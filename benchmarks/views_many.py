@@ -69,7 +69,7 @@ def main() -> int:
         with (
             node_with_input(order_count=0) as (broker, directory),
             ServerProcess(broker.address, directory / "sql", settings) as server,
-            connect(server.url) as sql,
+            connect(server.url, dialect="ksqldb") as sql,
         ):
             sql.execute("CREATE TABLE orders (id INT PRIMARY KEY, customer INT, cents BIGINT) WITH (KAFKA_TOPIC='orders', FORMAT='JSON')")
             for count in (1, options.views):

@@ -50,7 +50,7 @@ def measure(row_count: int) -> str:
     with (
         node_with_input(order_count=0) as (broker, directory),
         ServerProcess(broker.address, directory / "sql") as server,
-        connect(server.url) as sql,
+        connect(server.url, dialect="ksqldb") as sql,
         Producer(broker.address) as producer,
     ):
         create_topic(broker, TABLE, 3, {"cleanup.policy": "compact"})

@@ -28,13 +28,13 @@ TOTALS = """
       max(cutoff) AS cutoff, array_agg(id ORDER BY id) AS ids
     FROM {}orders GROUP BY shop, due"""
 KINDS = "SELECT id, flag, big, wide, free, data, document, span, day, clock, moment, instant, words, prices FROM {}kinds"
-# The options and the query of each view. Without ENCODING, a topic has upper-case names and integer dates.
+# The options and the query of each view. With the encoding KSQLDB, a topic has upper-case names and integer dates.
 VIEWS = {
-    "totals_json": ("FORMAT = 'JSON'", TOTALS),
-    "totals_avro": ("FORMAT = 'AVRO', PARTITIONS = 2", TOTALS),
-    "totals_standard": ("FORMAT = 'JSON', ENCODING = 'STANDARD'", TOTALS),
-    "kinds_json": ("FORMAT = 'JSON'", KINDS),
-    "kinds_standard": ("FORMAT = 'AVRO', ENCODING = 'STANDARD'", KINDS),
+    "totals_json": ("FORMAT = 'JSON', ENCODING = 'KSQLDB'", TOTALS),
+    "totals_avro": ("FORMAT = 'AVRO', ENCODING = 'KSQLDB', PARTITIONS = 2", TOTALS),
+    "totals_standard": ("FORMAT = 'JSON'", TOTALS),
+    "kinds_json": ("FORMAT = 'JSON', ENCODING = 'KSQLDB'", KINDS),
+    "kinds_standard": ("FORMAT = 'AVRO'", KINDS),
     "without_key": ("FORMAT = 'JSON'", 'SELECT shop AS "a `b`.c\'", due FROM {}orders'),
     "one_row": ("FORMAT = 'AVRO'", "SELECT count(*) AS orders, sum(amount) AS total FROM {}orders"),
 }
@@ -62,7 +62,7 @@ class Shop:
         self.kafka, self.database, self.directory = kafka, database, kafka.directory
 
     def sql(self, statement):
-        return self.kafka.run("sql", "--dialect", "standard", "-e", statement)
+        return self.kafka.run("sql", "-e", statement)
 
     def execute(self, *statements):
         """Run them in PostgreSQL, and wait until the topics of the tables have their effects."""

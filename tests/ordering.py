@@ -26,6 +26,7 @@ LONG_FILES = (
     "tests/soak/",
     "tests/sql/runtime/databases/test_real_databases.py",
     "tests/sql/serving/sessions/test_materialized_views.py",
+    "tests/sql/serving/sessions/test_query_defaults.py",
     "tests/sql/serving/subscriptions/test_histories.py",
     "tests/system/backup/",
     "tests/system/deployment/",

@@ -25,6 +25,7 @@ KILL_FILES = (
     "tests/connect/test_kills.py",
     "tests/registry/test_killed_registry.py",
     "tests/sql/serving/sessions/test_engine_failures.py",
+    "tests/sql/serving/sessions/test_query_defaults.py",
 )
 # These are selected by name, without their variants for Apache Kafka.
 UNMARKED_KILL_TESTS = (

@@ -60,7 +60,7 @@ def expect(what: str, found: object, expected: object) -> None:
 def check_sql(bootstrap: str) -> None:
     with started("sql", "serve", "-b", bootstrap, "--host", "127.0.0.1", "--port", "0") as output:
         os.environ["ODRADEK_SQL_SERVER"] = f"http://{address_in(output.readline())}"
-        expect("SQL", output_of("sql", "-e", "SELECT SUM(quantity) AS total FROM orders").split(), ["TOTAL", "5"])
+        expect("SQL", output_of("sql", "-e", "SELECT SUM(quantity) AS total FROM orders").split(), ["total", "5"])
 
 
 def check_streams(bootstrap: str) -> None:

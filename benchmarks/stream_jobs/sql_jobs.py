@@ -15,8 +15,9 @@ from odradek.web.serving import ServerAddress
 
 SOURCES: Final = """
 CREATE STREAM order_stream (k STRING KEY, id BIGINT, `user` STRING, item STRING, category STRING, quantity BIGINT, price BIGINT,
-    country STRING, status STRING, `time` BIGINT) WITH (KAFKA_TOPIC='orders', VALUE_FORMAT='JSON');
-CREATE TABLE user_table (k STRING PRIMARY KEY, name STRING, tier STRING) WITH (KAFKA_TOPIC='users', VALUE_FORMAT='JSON');
+    country STRING, status STRING, `time` BIGINT) WITH (KAFKA_TOPIC='orders', VALUE_FORMAT='JSON', PARTITIONER='murmur2');
+CREATE TABLE user_table (k STRING PRIMARY KEY, name STRING, tier STRING)
+    WITH (KAFKA_TOPIC='users', VALUE_FORMAT='JSON', PARTITIONER='murmur2', PRELOAD=FALSE);
 """
 _TOTALS: Final = "COUNT(*) AS n, SUM(price) AS total FROM order_stream WINDOW TUMBLING"
 QUERIES: Final = {
@@ -29,7 +30,7 @@ QUERIES: Final = {
 
 def create_query(url: str, job: str, output: str) -> None:
     kind = "TABLE" if "GROUP BY" in QUERIES[job] else "STREAM"
-    with connect(url) as sql:
+    with connect(url, dialect="ksqldb") as sql:
         sql.execute(SOURCES)
         sql.execute(f"CREATE {kind} job WITH (KAFKA_TOPIC='{output}') AS {QUERIES[job]}")
 

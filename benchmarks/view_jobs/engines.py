@@ -53,7 +53,7 @@ def view(broker: Broker, directory: Path, job: Job, prefix: str, backend: str = 
     with ExitStack() as stack:
         directories = [directory / f"{prefix}{number}" for number in range(job.server_count)]
         servers = [stack.enter_context(ServerProcess(broker.address, state_directory, settings)) for state_directory in directories]
-        sql = stack.enter_context(connect(servers[0].url))
+        sql = stack.enter_context(connect(servers[0].url, dialect="ksqldb"))
         for source in job.inputs:
             properties = f"KAFKA_TOPIC='{prefix}{source.name}', VALUE_FORMAT='JSON'"
             if source.is_table:

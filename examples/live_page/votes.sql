@@ -1,5 +1,3 @@
-SET 'ksql.dialect' = 'standard';
-
 CREATE STREAM IF NOT EXISTS votes (idea text) WITH (KAFKA_TOPIC = 'votes', FORMAT = 'JSON', PARTITIONS = 1);
 
 CREATE MATERIALIZED VIEW IF NOT EXISTS top_ideas AS

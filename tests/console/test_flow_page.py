@@ -189,7 +189,7 @@ def test_chart_follows_updates_and_deletions_of_a_view(pipeline, page):
         listed = page.locator(".catalog details", has=page.locator("summary", has_text="doubled"))
         expect(listed.locator("dt")).to_have_text(["name", "n"])
         expect(listed).to_contain_text("Reads: levels")
-        expect(page.locator("#sql-dialect :checked")).to_have_text("ksqlDB, the server's default")
+        expect(page.locator("#sql-dialect :checked")).to_have_text("Standard (PostgreSQL), the server's default")
         click(page, "Run")
         expect(page.locator(".bars span, .bars b")).to_have_text([HOSTILE, "-10", "b", "NULL"])
 
@@ -199,9 +199,9 @@ def test_chart_follows_updates_and_deletions_of_a_view(pipeline, page):
 
         fill(page, {"Statements": "SELECT * FROM doubled EMIT CHANGES;"})
         click(page, "Line", "radio")
-        expect(page.locator(".lines circle title")).to_have_text(["b N: 1,200"])
-        fill(page, {"X axis": "N"})
-        expect(page.locator(".plot h2")).to_have_text("N by N")
+        expect(page.locator(".lines circle title")).to_have_text(["b n: 1,200"])
+        fill(page, {"X axis": "n"})
+        expect(page.locator(".plot h2")).to_have_text("n by n")
         click(page, "Stop")
     finally:
         pipeline.http.post(f"{pipeline.urls['sql']}/ksql", json={"ksql": "DROP TABLE levels CASCADE;"}, timeout=120).raise_for_status()

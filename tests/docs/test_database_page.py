@@ -75,7 +75,7 @@ def check_views(pipeline):
     for name, query in VIEWS.items():
         expected = pipeline.run(f'{SOURCE} "{query} ORDER BY 1, 2"')
         pipeline.expect(f'{TARGET} "SELECT * FROM {name} ORDER BY 1, 2"', expected)
-        pipeline.expect(f"""{SOURCE} 'SELECT "A", "B" FROM "{name.upper()}" ORDER BY 1, 2'""", expected)
+        pipeline.expect(f"""{SOURCE} 'SELECT a, b FROM "{name.upper()}" ORDER BY 1, 2'""", expected)
 
 
 @pytest.fixture(scope="module")

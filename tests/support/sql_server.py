@@ -20,7 +20,10 @@ BROKER_SETTINGS = NO_RETENTION | {
     "offsets.topic.num.partitions": "1",
     "transaction.state.log.num.partitions": "1",
 }
-FAST = {"commit.interval.ms": "100", "heartbeat.interval.ms": "200", "fetch.max.wait.ms": "100", "auto.offset.reset": "earliest"}
+# Most suites test ksqlDB's language, and select the standard dialect where they need it. `DEFAULTS` undoes that.
+KSQLDB = {"ksql.dialect": "ksqldb"}
+FAST = KSQLDB | {"commit.interval.ms": "100", "heartbeat.interval.ms": "200", "fetch.max.wait.ms": "100", "auto.offset.reset": "earliest"}
+DEFAULTS = {"ksql.dialect": None, "auto.offset.reset": None}
 
 
 @contextmanager
@@ -43,10 +46,10 @@ def sql_server(bootstrap, directory, settings=None, **options):
 class ServerProcess:
     """`odradek sql serve` on a free port. Leaving its block kills it."""
 
-    def __init__(self, bootstrap, directory, settings=None, words=()):
-        pairs = [word for name, value in (settings or {}).items() for word in ("--set", f"{name}={value}")]
+    def __init__(self, bootstrap, directory, settings=None, words=(), environment=None):
+        pairs = [word for name, value in (settings or {}).items() if value is not None for word in ("--set", f"{name}={value}")]
         command = [sys.executable, "-m", "odradek", "sql", "serve", "-b", bootstrap, "--port", "0", "--state-dir", str(directory)]
-        self.process = subprocess.Popen([*command, *pairs, *words], stdout=subprocess.PIPE, text=True)
+        self.process = subprocess.Popen([*command, *pairs, *words], stdout=subprocess.PIPE, text=True, env=environment)
         self.line = self.process.stdout.readline()
         found = re.search(r"https?://\S+", self.line)
         if found is None:

@@ -168,7 +168,7 @@ def test_default_dialect_sums_the_decimals_of_a_dataclass_and_of_a_model(send, a
 
     send("refunds", JsonSchemaSerde(address, Refund), [Refund(order.amount) for order in ORDERS])
     send("orders", JsonSchemaSerde(address, Order), ORDERS)
-    with connect(bootstrap=bootstrap, settings={"ksql.schema.registry.url": address}) as sql:
+    with connect(bootstrap=bootstrap, settings={"ksql.schema.registry.url": address}, dialect="ksqldb") as sql:
         for topic in ("refunds", "orders"):
             assert list(map(tuple, sql.execute(f"SELECT MAX(amount), SUM(amount) FROM {topic}"))) == [TOTALS[:2]]
 
@@ -186,7 +186,7 @@ def test_model_reads_what_sql_inserts(sql, send, address, bootstrap):
     values = """9.90, '2026-02-01 04:30:00.000001Z', '1969-12-31 23:59:59.999999', '2026-01-31', '23:59:59.999999', '-400 days 3 us'"""
     sql.execute(f'INSERT INTO shifts (amount, "at", "local", "day", opens, length) VALUES ({values})')
 
-    with connect(bootstrap=bootstrap) as plain:
+    with connect(bootstrap=bootstrap, dialect="ksqldb") as plain:
         payloads = [serde.deserialize("shifts", data) for (data,) in plain.execute("SELECT ROWVALUE FROM `shifts`")]
     assert payloads == [shift, shift.model_copy(update={"lines": None})]
 

@@ -1,5 +1,5 @@
-SET 'auto.offset.reset' = 'earliest';
-SET 'processing.guarantee' = 'exactly_once_v2';
+-- A persistent query can aggregate only in ksqlDB's dialect.
+SET 'ksql.dialect' = 'ksqldb';
 
 CREATE STREAM entries WITH (KAFKA_TOPIC = 'entries', VALUE_FORMAT = 'AVRO');
 

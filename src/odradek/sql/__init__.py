@@ -1,4 +1,4 @@
-"""Streaming SQL in ksqlDB's dialect, and ordinary SQL over topics. docs/sql.md is the manual."""
+"""PostgreSQL's SQL over topics, and streaming SQL in ksqlDB's dialect. docs/sql.md is the manual."""
 
 from typing import TYPE_CHECKING
 

@@ -23,7 +23,7 @@ def address_table(bootstrap: str, urls: Mapping[ServerKind, str], postgres_url: 
 
 
 def psql_url(host: str, port: int) -> str:
-    """The URL of the SQL server's PostgreSQL port. Its database name selects the standard dialect."""
+    """The URL of the SQL server's PostgreSQL port."""
     if ":" in host:
         host = f"[{host.strip('[]')}]"
     return f"postgresql://{host}:{port}/standard"

@@ -322,3 +322,27 @@ def test_applying_a_then_b_equals_b_alone_or_is_rejected(new_site, number):
 
     assert both.contents() == alone.contents()
     assert both.apply(both.export()) == []
+
+
+def test_existing_definitions_keep_their_dialect_and_encoding(new_site):
+    site = new_site({"ksql.dialect": None})
+    moments = "CREATE TYPE @moment AS TIMESTAMP;\n"
+    counts = "CREATE TABLE @counts AS SELECT k, COUNT(*) AS n FROM @events GROUP BY k;\n"
+    halves = "CREATE MATERIALIZED VIEW @halves AS SELECT k, CAST(SUM(n) * 0.5 AS INT) AS half FROM @events GROUP BY k;\n"
+    site.run(f"SET 'ksql.dialect' = 'ksqldb'; {moments}{EVENTS}{counts}{halves}{ROWS} UNSET 'ksql.dialect';")
+    site.run(TOTALS.replace(" AS SELECT", " WITH (ENCODING = 'KSQLDB') AS SELECT"))
+    folder = moments + EVENTS + counts + halves + TOTALS
+    assert site.apply(folder) == []
+
+    edited = folder.replace("0.5", "0.9") + halves.replace("@halves", "@rounded")
+    assert site.apply(edited) == ["update @HALVES", "create @ROUNDED"]
+    assert sorted(site.run("SELECT * FROM @halves")) == [("a", 2), ("b", 4)]
+    assert sorted(site.run("SELECT * FROM @rounded")) == [("a", 2), ("b", 3)]
+    # Only the standard dialect can parse this.
+    assert "a.sql:4" in site.problems(edited.replace("SUM(n) * 0.9", "SUM(n) * $$0.9$$::numeric"))
+
+    exported = {name.split("_")[-1]: text for name, text in site.export().items()}
+    assert exported["counts.sql"].startswith("SET 'ksql.dialect' = 'ksqldb';\nCREATE")
+    assert "ENCODING='KSQLDB'" in exported["totals.sql"].replace(" ", "")
+    assert "SET" not in exported["rounded.sql"]
+    assert "ENCODING" not in exported["rounded.sql"]

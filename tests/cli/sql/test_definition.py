@@ -71,7 +71,7 @@ def test_the_command_prints_a_table_and_a_view(shop, definition):
     assert "'properties.isolation.level' = 'read_committed'" in flink
 
     shop.run("CREATE STREAM @_sales (day DATE, cents INT) WITH (KAFKA_TOPIC = '@_sales', FORMAT = 'JSON', PARTITIONS = 1)")
-    shop.run("CREATE MATERIALIZED VIEW @_daily AS SELECT day, sum(cents) AS total FROM @_sales GROUP BY day")
+    shop.run("CREATE MATERIALIZED VIEW @_daily WITH (ENCODING = 'KSQLDB') AS SELECT day, sum(cents) AS total FROM @_sales GROUP BY day")
     assert constants(definition(f"{shop.name}_daily", "--for", "spark")[1])["COLUMNS"] == {
         "day": ("DAY", "days", "DATE", False),
         "total": ("TOTAL", "plain", "BIGINT", False),

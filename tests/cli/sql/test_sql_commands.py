@@ -38,7 +38,7 @@ def cluster(tmp_path_factory):
     directory = tmp_path_factory.mktemp("sql")
     (directory / "setup.sql").write_text(SCRIPT)
     with Kafka(BROKER_SETTINGS) as kafka:
-        words = ["-b", kafka.bootstrap, "--state-dir", str(directory)]
+        words = ["-b", kafka.bootstrap, "--state-dir", str(directory), "--dialect", "ksqldb"]
         assert main(["sql", *words, "-d", "topic=orders", "-f", str(directory / "setup.sql")]) == 0
         yield words
 
@@ -58,7 +58,7 @@ def test_an_error_names_the_file_and_line_and_stops_the_script(cluster, tmp_path
 
 
 def test_the_prompt_waits_for_the_semicolon_completes_names_and_saves_no_secret(cluster, tmp_path, capsys):
-    with connect(bootstrap=cluster[1]) as sql, create_pipe_input() as keys, create_app_session(keys, DummyOutput()):
+    with connect(bootstrap=cluster[1], dialect="ksqldb") as sql, create_pipe_input() as keys, create_app_session(keys, DummyOutput()):
         keys.send_text("output json\rSELECT amount\rFROM orders;\rnonsense;\rDEFINE password = 'x';\rexit\r")
         run_prompt(ScriptRunner(sql, "table"), tmp_path / "history")
         assert [one.text for one in Names(sql).get_completions(Document("SELECT cust"), CompleteEvent())] == ["customer"]

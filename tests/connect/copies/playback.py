@@ -144,7 +144,7 @@ class Playback:
 
     def _start(self, _):
         services, name, record_format = self._services, self._name, self._history.format
-        sql = self._stack.enter_context(odradek.sql.connect(services.url("sql"), settings=RARE_POLLS))
+        sql = self._stack.enter_context(odradek.sql.connect(services.url("sql"), settings=RARE_POLLS, dialect="ksqldb"))
         copies = self._sql_copies(sql)
         self._facts |= set() if self._has_published_key() else {"key not published"}
         copies += [Iceberg(services, self._topic), JdbcSink(services, name, self._topic, record_format)]

@@ -146,6 +146,6 @@ def test_table_without_a_description_has_the_types_that_its_events_name(shop):
 
 def test_ksqldb_dialect_also_warns_of_text_without_a_description(shop):
     topic = "KAFKA_TOPIC = 'plain.public.people', FORMAT = 'JSON', ENVELOPE = 'DEBEZIUM'"
-    with odradek.sql.connect(shop.url) as sql:
+    with odradek.sql.connect(shop.url, dialect="ksqldb") as sql:
         created = sql.execute(f"CREATE TABLE plain_ksqldb (id INT PRIMARY KEY, email STRING) WITH ({topic});")
     assert created.warnings[-1].endswith("compare as plain text, by code point. This may affect: email.")

@@ -8,7 +8,7 @@ import pytest
 
 from odradek.cli.sql import test as command
 from odradek.sql.testing.engine import MemoryEngine
-from odradek.sql.testing.scripts import run_test, split_tests
+from odradek.sql.testing.scripts import run_file, run_test, split_tests
 
 SCRIPTS = Path(__file__).parent / "scripts"
 TEXTS = [path.read_text() for path in sorted(SCRIPTS.glob("*.sql"))]
@@ -58,18 +58,33 @@ def test_the_examples_of_the_manual_run():
 )
 def test_a_failure_is_explained_and_sets_the_exit_status(tmp_path, capsys, script, failure):
     (tmp_path / "one.sql").write_text(script)
-    assert command.run(argparse.Namespace(files=[tmp_path], functions=None)) == 1
+    assert command.run(argparse.Namespace(files=[tmp_path], functions=None, dialect="ksqldb")) == 1
     assert failure in capsys.readouterr().out
 
 
 def test_a_script_can_include_another(tmp_path, capsys):
     (tmp_path / "setup.sql").write_text(STREAM)
     (tmp_path / "test.sql").write_text("--@test: included\nRUN SCRIPT 'setup.sql';\nASSERT VALUES s VALUES ('a', 1);")
-    assert command.run(argparse.Namespace(files=[tmp_path / "test.sql"], functions=None)) == 0
+    assert command.run(argparse.Namespace(files=[tmp_path / "test.sql"], functions=None, dialect="ksqldb")) == 0
     assert "1 passed, 0 failed" in capsys.readouterr().out
 
 
 def test_an_expected_message_does_not_match_the_text_of_an_included_statement(tmp_path):
     (tmp_path / "setup.sql").write_text("DROP STREAM t; -- boom")
     (tmp_path / "test.sql").write_text("--@expected.message: boom\nRUN SCRIPT 'setup.sql';")
-    assert command.run(argparse.Namespace(files=[tmp_path / "test.sql"], functions=None)) == 1
+    assert command.run(argparse.Namespace(files=[tmp_path / "test.sql"], functions=None, dialect="ksqldb")) == 1
+
+
+@pytest.mark.parametrize(
+    ("statements", "failure"),
+    [
+        ("CREATE STREAM o AS SELECT * FROM s; ASSERT ROWS o VALUES ('a', 1);", None),
+        ("SET 'auto.offset.reset' = 'latest'; CREATE STREAM o AS SELECT * FROM s; ASSERT VALUES o VALUES ('a', 1);", "Expected another"),
+        ("CREATE STREAM o AS SELECT * FROM s; INSERT INTO o SELECT * FROM s;", "must state where it starts"),
+    ],
+)
+def test_a_query_starts_where_it_would_on_a_server(tmp_path, statements, failure):
+    (path := tmp_path / "test.sql").write_text(STREAM + statements)
+    (outcome,) = run_file(path)
+
+    assert outcome.failure is None if failure is None else failure in outcome.failure

@@ -12,7 +12,7 @@ import textwrap
 from collections import Counter, defaultdict
 
 from tests.sql.validation import cases
-from tests.sql.validation.running import needs_java_function, run_case
+from tests.sql.validation.running import differing_default, needs_java_function, run_case
 
 
 def main():
@@ -26,6 +26,7 @@ def main():
     logging.disable(logging.WARNING)
     patterns = [name.removesuffix(".json") for name in options.files] or ["*"]
     counts, by_cause, by_file = Counter(), defaultdict(list), Counter()
+    by_default = Counter()
     for path in sorted(folder.glob("*.json")):
         if not any(fnmatch.fnmatchcase(path.stem, pattern) for pattern in patterns):
             continue
@@ -34,6 +35,8 @@ def main():
                 counts["java"] += 1
             elif (failure := run_case(case)) is None:
                 counts["passed"] += 1
+            elif default := differing_default(case, failure):
+                by_default[default] += 1
             else:
                 by_cause[failure.cause].append((case, failure.detail))
                 by_file[case.file] += 1
@@ -45,7 +48,9 @@ def main():
             else:
                 summary = re.sub(r"\s+", " ", detail)[:300]
                 print(f"{case.file}: {case.name}: {summary}")
-    total = counts["passed"] + by_file.total()
+    total = counts["passed"] + by_file.total() + by_default.total()
+    for default, count in by_default.most_common():
+        print(f"{count} pass only with ksqlDB's defaults: {default}")
     if by_file:
         print("\nfailures by file: " + ", ".join(f"{name} {count}" for name, count in by_file.most_common()))
     print(f"{counts['passed']} of {total} passed ({counts['passed'] / max(total, 1):.1%}); {counts['java']} more need a Java test function")

@@ -3,6 +3,7 @@
 import base64
 import re
 import traceback
+from dataclasses import replace
 from typing import NamedTuple
 
 from odradek.client import Header
@@ -35,6 +36,12 @@ class _Mismatch(Exception):
 
 
 class _Engine(MemoryEngine):
+    query_defaults = None
+
+    @property
+    def environment(self):
+        return replace(super().environment, query_defaults=self.query_defaults)
+
     def produce(self, topic, key, value, timestamp, headers=()):
         """INSERT VALUES only writes to the topic, because the queries run afterwards."""
         self.append(topic, key, value, timestamp, headers)
@@ -44,13 +51,28 @@ def needs_java_function(case):
     return any(_JAVA_FUNCTIONS.search(statement) for statement in case.spec["statements"])
 
 
-def run_case(case):
+def differing_default(case, failure):
+    """Name the listed default of persistent queries that explains a failure, if the case passes with ksqlDB's defaults."""
+    if run_case(case, query_defaults=()) is not None:
+        return None
+    statements = " ".join(case.spec["statements"]).upper()
+    if failure.cause == "post condition" and " JOIN " in statements and "_confluent-ksql-" in failure.detail:
+        return "a join has other internal topics"
+    if "EMIT FINAL needs a GRACE PERIOD" in failure.detail:
+        return "EMIT FINAL needs a grace period"
+    if failure.cause == "number of records" and " WINDOW " in statements:
+        return "a window accepts a later record"
+    return None
+
+
+def run_case(case, query_defaults=None):
     """Return None if the case passes."""
     spec, expected = case.spec, case.spec.get("expectedException")
     try:
         # The mock registry of ksqlDB's tests accepts every schema.
         settings = {"ksql.service.id": "some.ksql.service.id", "ksql.arithmetic": "ksqldb", **spec.get("properties", {})}
         engine = _Engine(settings, registry=MemoryRegistry(checks_compatibility=False))
+        engine.query_defaults = query_defaults
         _run(engine, spec)
         if expected is not None:
             return Failure("no error", f"expected: {expected.get('message')}")

@@ -116,7 +116,7 @@ class Processing(Platform):
         eventually(lambda: self.table(f"{backend}-counts"), expected_counts(count), WAIT_S)
 
     def sql(self):
-        return odradek.sql.connect(f"http://127.0.0.1:{self.sql_port}")
+        return odradek.sql.connect(f"http://127.0.0.1:{self.sql_port}", dialect="ksqldb")
 
     def check_queries(self, count):
         """Wait until the SQL tables are those of the first `count` sales."""

@@ -172,7 +172,7 @@ class Shop:
 
     def _execute(self, statements: str) -> bool:
         """Return whether the last statement has a row."""
-        with odradek.sql.connect(self._addresses.url(SQL), dialect="standard") as sql:
+        with odradek.sql.connect(self._addresses.url(SQL)) as sql:
             return bool(sql.execute(statements).fetchall())
 
 

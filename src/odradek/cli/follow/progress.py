@@ -65,7 +65,7 @@ def describe_command(source: str) -> str:
 def _query_command(table: str) -> str:
     from odradek.sql.language.syntax.sql_names import sql_relation
 
-    return shlex.join(["odradek", "sql", "--dialect", "standard", "-e", f"SELECT * FROM {sql_relation(table)} LIMIT 10"])
+    return shlex.join(["odradek", "sql", "-e", f"SELECT * FROM {sql_relation(table)} LIMIT 10"])
 
 
 def _sql_name(name: str) -> str:

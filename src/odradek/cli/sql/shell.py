@@ -33,7 +33,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     script.add_argument("-f", "--file", type=Path, metavar="FILE", help="run this file and exit")
     parser.add_argument("-o", "--output", choices=("table", "json"), default="table", type=str.lower, help="json prints a line per row")
     parser.add_argument("-d", "--define", type=assignment, action="append", default=[], metavar="NAME=VALUE", help="the value of ${NAME}")
-    parser.add_argument("--dialect", choices=("standard", "ksqldb"), help="standard follows PostgreSQL; default: ksqldb")
+    parser.add_argument("--dialect", choices=("standard", "ksqldb"), help="default: standard, which follows PostgreSQL")
     parser.add_argument("--time-zone", metavar="ZONE", help="of the standard dialect; default: UTC")
     parser.add_argument("--server", metavar="URL", help=f"default: the context's, else {SERVER_DEFAULT}")
     parser.add_argument("-u", "--user", metavar="NAME", help="authenticate to the server; prompts for the password")

@@ -14,6 +14,7 @@ from odradek.cli.problems import ExitCode
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("files", nargs="+", type=Path, metavar="FILE", help="a script, or a directory whose .sql files are scripts")
     parser.add_argument("--functions", type=Path, metavar="DIR", help="a directory of Python files that define user functions")
+    parser.add_argument("--dialect", choices=("standard", "ksqldb"), default="standard", help="default: standard, which follows PostgreSQL")
 
 
 def run(options: argparse.Namespace) -> int:
@@ -28,7 +29,7 @@ def run(options: argparse.Namespace) -> int:
     passed = failed = 0
     for path in (each for given in options.files for each in (sorted(given.rglob("*.sql")) if is_directory(given) else [given])):
         try:
-            for outcome in run_file(path, functions, time.time_ns() // 1_000_000):
+            for outcome in run_file(path, functions, time.time_ns() // 1_000_000, options.dialect):
                 if outcome.failure is None:
                     passed += 1
                     print(f"ok      {path}: {outcome.name}")

@@ -57,14 +57,21 @@ class Service:
         self._login = None if parts.username is None else (unquote(parts.username), unquote(parts.password or ""))
 
     async def call(
-        self, method: str, *path: str, query: str = "", body: object = None, accepted: tuple[int, ...] = (), is_quick: bool = False
+        self,
+        method: str,
+        *path: str,
+        query: str = "",
+        body: object = None,
+        accepted: tuple[int, ...] = (),
+        headers: Mapping[str, str] | None = None,
+        is_quick: bool = False,
     ) -> Any:
         """Send a request and return its JSON response, or None if it is empty.
 
         `accepted` has error statuses to treat as success. `is_quick` applies the timeout of a GET request to another method.
         """
         wait_s = READ_TIMEOUT_S if is_quick or method == "GET" else CHANGE_TIMEOUT_S
-        async with self.open(method, *path, query=query, body=body, accepted=accepted, wait_s=wait_s) as response:
+        async with self.open(method, *path, query=query, body=body, accepted=accepted, headers=headers, wait_s=wait_s) as response:
             data = await self._read(response)
         try:
             return json.loads(data) if data else None

@@ -66,9 +66,7 @@ async def editor(page: Page) -> Response:
     # The clients' queries come first, starting with the oldest. Persistent queries have no age.
     queries = sorted(listed["queries"], key=lambda query: -query.get("ageSeconds", -1))
     catalog = await read_catalog(sql_server(page))
-    # A link that has a script but no dialect means the server's default.
-    dialect = "standard" if "standard" in catalog.dialects and not page.query.text("q") else catalog.default_dialect
-    return page.render("sql/editor.html", catalog=catalog, dialect=dialect, displays=DISPLAYS, queries=queries, hide=redacted_text)
+    return page.render("sql/editor.html", catalog=catalog, displays=DISPLAYS, queries=queries, hide=redacted_text)
 
 
 @routes.action("/sql/cancel")
@@ -124,6 +122,9 @@ def _script(page: Page) -> tuple[list[syntax.Statement], dict[str, str]]:
         raise Failure("There is no statement to run")
     if len(statements) > 1 and any(isinstance(one, _QUERIES) for one in statements):
         raise Failure("Run SELECT and PRINT on their own", "Select the statement in the editor to run only that.")
+    if any(isinstance(statement, syntax.CreateAsSelect | syntax.InsertSelect) for statement in statements):
+        # A persistent query would start at the earliest offset, although the user has cleared that box.
+        properties.setdefault("auto.offset.reset", "latest")
     return statements, properties
 
 

@@ -7,6 +7,7 @@ from typing import Any, Final, NamedTuple
 
 from odradek.console.charts.column_types import is_number_type, is_time_type
 from odradek.console.cluster.services import Service
+from odradek.console.cluster.sql_responses import OWN_CLIENT_HEADERS
 from odradek.sql.language.dialect import DIALECT_SETTING, Dialect
 from odradek.toolkit.display.platform_topics import has_state_suffix, is_platform_topic
 
@@ -60,7 +61,7 @@ class Catalog(NamedTuple):
 async def read_catalog(server: Service) -> Catalog:
     """Raises Failure."""
     body = {"ksql": "DESCRIBE STREAMS; DESCRIBE TABLES; SHOW PROPERTIES; SHOW TOPICS;"}
-    streams, tables, listed, shown = await server.call("POST", "ksql", body=body)
+    streams, tables, listed, shown = await server.call("POST", "ksql", body=body, headers=OWN_CLIENT_HEADERS)
     sources = list(map(_source, [*streams["sourceDescriptions"], *tables["sourceDescriptions"]]))
     sources.sort(key=lambda source: (source.is_internal, source.name))
     settings = {setting["name"]: setting.get("value") for setting in listed["properties"]}

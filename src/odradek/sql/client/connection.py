@@ -56,7 +56,7 @@ def connect(
     Otherwise they are the engine's settings. It then runs a persistent query only when a query needs its results, or always with
     `run_all_queries`, and never while a server runs it.
 
-    With `dialect="standard"`, a query gives PostgreSQL's result or an error, and `time_zone` is the session's zone.
+    A query gives PostgreSQL's result or an error, and `time_zone` is the session's zone. `dialect="ksqldb"` selects ksqlDB's rules instead.
     """
     chosen = {DIALECT_SETTING: dialect, TIME_ZONE_SETTING: time_zone}
     settings = {**(settings or {}), **{name: value for name, value in chosen.items() if value is not None}}

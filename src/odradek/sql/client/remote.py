@@ -26,7 +26,7 @@ from odradek.sql.client.server_address import ServerUnreachable as ServerUnreach
 from odradek.sql.client.server_address import checked_tls, credential_headers, error_of, port_of
 from odradek.sql.errors import SqlError
 from odradek.sql.json_values import decode, encode, row_from_json
-from odradek.sql.language.dialect import Dialect, zone_named
+from odradek.sql.language.dialect import DIALECT_SETTING, Dialect, zone_named
 from odradek.sql.language.syntax.parser import parse_statement
 from odradek.sql.language.syntax.statements import CreateSource, Define, SetProperty
 from odradek.sql.language.syntax.tokens import scan
@@ -64,7 +64,7 @@ class Remote:
 
     @property
     def is_standard(self) -> bool:
-        return Dialect.of(self._properties).is_standard
+        return Dialect.of({DIALECT_SETTING: "standard", **self._properties}).is_standard
 
     def close(self) -> None:
         """There is nothing to release."""

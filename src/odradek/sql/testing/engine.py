@@ -2,36 +2,41 @@
 
 from __future__ import annotations
 
+import heapq
 import math
 import time
 from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
+from operator import itemgetter
 from typing import Any, Final
 
 from odradek.client import Header
 from odradek.sql.engines.streaming.environment import Environment, TopicInfo
 from odradek.sql.engines.streaming.insert_values import insert_records
+from odradek.sql.engines.streaming.preloading import preloaded_tables
 from odradek.sql.engines.streaming.processing_log import ProcessingFailure
 from odradek.sql.engines.streaming.topology import RunnableQuery, build
 from odradek.sql.engines.views.topology import RunnableView
 from odradek.sql.errors import FormatError, LimitExceeded, SqlError
 from odradek.sql.language.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.language.catalog.model import Source
-from odradek.sql.language.dialect import Dialect
+from odradek.sql.language.dialect import DIALECT_SETTING, Dialect
 from odradek.sql.language.formats.codecs import Formats
 from odradek.sql.language.formats.registry import MemoryRegistry
 from odradek.sql.language.functions.registry import Functions
 from odradek.sql.language.rows.change_rows import ChangeRows
-from odradek.sql.language.rows.source_rows import key_reader, record_reader, source_columns
+from odradek.sql.language.rows.source_rows import key_reader, record_reader, source_columns, time_reader
 from odradek.sql.language.syntax.parser import StatementText, parse_statement, split_statements
 from odradek.sql.language.syntax.statements import ControlQuery, CreateSource, Define, InsertValues, RefreshView, SetProperty, Statement
 from odradek.sql.language.types.sql_types import Row
+from odradek.sql.runtime.ddl.command import Command
 from odradek.sql.runtime.ddl.commands import COMMAND_STATEMENTS, plan_command
 from odradek.sql.runtime.ddl.replacing import switched
 from odradek.sql.runtime.ddl.view_migrations import replan_cause
 from odradek.sql.runtime.ddl.view_query import ViewQueryPlan, view_plan_of
+from odradek.sql.runtime.server.query_start import unstated_start
 from odradek.streams.testing.driver import TestDriver, TopicRecord
 
 # Queries that feed each other in a cycle would otherwise run forever.
@@ -61,7 +66,7 @@ class RunningQuery:
 class MemoryEngine:
     """A query processes the records that are produced after its creation, each one completely and without a cache.
 
-    A materialized view also processes the earlier records.
+    A materialized view also processes the earlier records, and so does any other new query with `reads_existing`, as on a server.
     """
 
     def __init__(
@@ -70,9 +75,13 @@ class MemoryEngine:
         functions: Functions | None = None,
         now_ms: int = 0,
         registry: MemoryRegistry | None = None,
+        *,
+        reads_existing: bool = False,
     ) -> None:
+        self._reads_existing = reads_existing
         self.settings = dict(settings or {})
-        self.functions = functions or Functions(self.settings)
+        # As on a server, each statement adds its own dialect.
+        self.functions = functions or Functions({name: value for name, value in self.settings.items() if name != DIALECT_SETTING})
         self.registry = registry or MemoryRegistry()
         self.formats = Formats(self.registry)
         self.now_ms = now_ms
@@ -122,6 +131,7 @@ class MemoryEngine:
         if "KAFKA_TOPIC" in properties and "PARTITIONS" not in properties:
             self.topics.setdefault(str(properties["KAFKA_TOPIC"].value), MemoryTopic())
         command = plan_command(statement, statement.text, self.catalog, environment or self.environment, self._query_count)
+        needs_backfill = self._needs_backfill(command)
         command.register_schemas(self.formats)
         self.catalog = command.catalog
         if (topic := command.create_topic) is not None:
@@ -135,6 +145,40 @@ class MemoryEngine:
         if command.start is not None:
             self._query_count += command.start.id not in command.stop
             (self._replace_view if command.start.kind == "REPLACEMENT" else self._start)(command.start)
+            if needs_backfill:
+                self._backfill(command.start)
+
+    def _needs_backfill(self, command: Command) -> bool:
+        """Raises SqlError if the command starts a query that could repeat results, and must therefore state its start."""
+        query = command.start
+        if not self._reads_existing or query is None or query.id in command.stop or isinstance(query.plan, ViewQueryPlan):
+            return False
+        if (start := self.settings.get("auto.offset.reset")) is not None:
+            return str(start).lower() == "earliest"
+        sources = command.catalog.sources
+        filled = [sources[name] for name in query.sources if sources[name].kind == "STREAM" and self._has_records(sources[name])]
+        sink = None if query.sink is None else sources[query.sink]
+        if filled and sink is not None and sink.kind == "STREAM" and (query.kind == "INSERT" or self._has_records(sink)):
+            raise unstated_start(filled[0], sink)
+        return True
+
+    def _has_records(self, source: Source) -> bool:
+        return source.topic in self.topics and bool(self.topics[source.topic].records)
+
+    def _backfill(self, query: PersistentQuery) -> None:
+        """Process the existing records in a server's order: preloaded tables first, and then by timestamp."""
+        running = self.queries[query.id]
+        preloaded = {table.topic for table in preloaded_tables(query.plan.root.walk())}
+        sources = sorted((self.catalog.sources[name] for name in query.sources), key=lambda source: source.kind != "TABLE")
+        first = [record for topic in sorted(preloaded) for record in self.topics[topic].records]
+        timed = [self._timed_records(source) for source in sources if source.topic not in preloaded]
+        for record in [*first, *(record for _, record in heapq.merge(*timed, key=itemgetter(0)))]:
+            for result in self.pipe(running, record):
+                self._deliver(result)
+
+    def _timed_records(self, source: Source) -> list[tuple[int, TopicRecord]]:
+        time_of = time_reader(source, self.formats)
+        return [(time_of(record), record) for record in self.topics[source.topic].records]
 
     def _replace_view(self, query: PersistentQuery) -> None:
         """Backfill into an empty topic, and then write the difference to the real one."""
@@ -211,7 +255,10 @@ class MemoryEngine:
 
     def produce(self, topic: str, key: bytes | None, value: bytes | None, timestamp: int, headers: Sequence[Header] = ()) -> None:
         """Store a record, and pass it and all of its results to the queries that read them."""
-        waiting, count = deque([self.append(topic, key, value, timestamp, headers)]), 0
+        self._deliver(self.append(topic, key, value, timestamp, headers))
+
+    def _deliver(self, first: TopicRecord) -> None:
+        waiting, count = deque([first]), 0
         while waiting:
             if (count := count + 1) > MAX_RECORDS_PER_INPUT:
                 raise LimitExceeded(

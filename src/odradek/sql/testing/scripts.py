@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 from odradek.base.utf8 import read_utf8
 from odradek.sql.errors import SqlError
+from odradek.sql.language.dialect import DIALECT_SETTING, Dialect
 from odradek.sql.language.functions.registry import Functions
 from odradek.sql.language.syntax.parser import StatementText, split_statements
 from odradek.sql.language.syntax.statements import AssertRows, AssertSource, AssertValues, RunScript
@@ -44,10 +45,10 @@ class Outcome(NamedTuple):
     line: int = 0
 
 
-def split_tests(text: str, default_name: str) -> list[ScriptTest]:
+def split_tests(text: str, default_name: str, *, is_standard: bool = False) -> list[ScriptTest]:
     """Statements before the first `--@test:` form a test named `default_name`. Raises SqlError."""
     tests = [ScriptTest(default_name)]
-    for piece in split_statements(text):
+    for piece in split_statements(text, is_standard=is_standard):
         for directive in piece.directives:
             kind, _, value = (part.strip() for part in directive.partition(":"))
             if not tests[-1].expects_error:
@@ -63,15 +64,15 @@ def split_tests(text: str, default_name: str) -> list[ScriptTest]:
                     f"Unknown directive --@{kind} before line {piece.line}.", hint="Use --@test, --@expected.error or --@expected.message."
                 )
         tests[-1].statements.append(piece)
-    _check_directives_are_used(text)
+    _check_directives_are_used(text, is_standard=is_standard)
     return [test for test in tests if test.statements or test.expects_error]
 
 
-def _check_directives_are_used(text: str) -> None:
+def _check_directives_are_used(text: str, *, is_standard: bool) -> None:
     """Reject a directive inside a statement, and an expectation at the end of the script. Ignoring either would let a test pass."""
     is_inside = False
     pending: Token | None = None
-    for token in scan(text):
+    for token in scan(text, is_standard=is_standard):
         if token.kind == "comment":
             if is_inside and token.text.lower().startswith(("--@test", "--@expected")):
                 raise SqlError(f"The directive in line {token.position.line} is inside a statement.", hint="End the statement with ;.")
@@ -84,11 +85,14 @@ def _check_directives_are_used(text: str) -> None:
         raise SqlError(f"No statement follows the directive in line {pending.position.line}.")
 
 
-def run_file(path: Path, functions: Functions | None = None, now_ms: int = 0) -> Iterator[Outcome]:
+def run_file(path: Path, functions: Functions | None = None, now_ms: int = 0, dialect: str = "standard") -> Iterator[Outcome]:
     """Run each test of a file in an engine of its own. Raises OSError, UnicodeError and SqlError if the file cannot be read."""
     text = read_utf8(path)
-    for test in split_tests(text, path.stem):
-        yield run_test(test, text, MemoryEngine(_SERVER_DEFAULTS, functions, now_ms), path.parent)
+    settings = {**_SERVER_DEFAULTS, DIALECT_SETTING: dialect}
+    is_standard = Dialect.of(settings).is_standard
+    for test in split_tests(text, path.stem, is_standard=is_standard):
+        # ksqlDB's own scripts expect a query to see only later records.
+        yield run_test(test, text, MemoryEngine(settings, functions, now_ms, reads_existing=is_standard), path.parent)
 
 
 def run_test(test: ScriptTest, text: str, engine: MemoryEngine, folder: Path) -> Outcome:
@@ -136,7 +140,7 @@ def _executor(engine: MemoryEngine, assertions: Assertions) -> Callable[[Stateme
                 included = read_utf8(path)
             except (OSError, UnicodeError) as error:
                 raise SqlError(f"Could not read {path}: {error}", statement.position) from None
-            for inner in split_statements(included):
+            for inner in split_statements(included, is_standard=Dialect.of(engine.settings).is_standard):
                 try:
                     execute(inner, path.parent, depth + 1)
                 except SqlError as error:

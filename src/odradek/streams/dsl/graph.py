@@ -181,6 +181,8 @@ class Graph:
     # The partitioners of the sources of input topics, by node name.
     partitioners: dict[str, KeyPartitioner] = field(default_factory=dict)
     step_count: int = 0
+    # See `Topology.on_late`.
+    on_late: Callable[[], object] | None = None
 
     def add(self, parents: GraphNode | Iterable[GraphNode], step: GraphNode) -> GraphNode:
         for parent in [parents] if isinstance(parents, GraphNode) else parents:
@@ -200,6 +202,7 @@ class Graph:
 
     def write(self) -> Topology:
         topology = Topology(self.application_id)
+        topology.on_late = self.on_late
         for store in self.stores:
             topology.add_store(store)
         written: set[GraphNode] = set()

@@ -108,6 +108,8 @@ class NodeContext:
     joined_stores: tuple[str, ...] = ()
     # See `Topology.deployed_names`.
     deployed_names: Mapping[str, str] = field(default_factory=dict)
+    # See `Topology.on_late`.
+    on_late: Callable[[], object] | None = None
     _warned: set[str] = field(default_factory=set)
     _last_late: RawRecord | None = None
 
@@ -146,6 +148,8 @@ class NodeContext:
         """Count the record in process as late, and send it to the topic for late records, once even if it misses several windows."""
         context, record, topic = self.context, self.context.record, self.environment.late_topic
         context.drop(store or self.name, "late", explain=self.time.explanation)
+        if self.on_late is not None:
+            self.on_late()
         if topic is not None and record is not None and record is not self._last_late:
             self._last_late = record
             details = {"operator": self.name, "topic": record.topic, "partition": record.partition, "offset": record.offset}

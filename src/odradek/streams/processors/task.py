@@ -132,6 +132,7 @@ class Task:
                 join_misses,
                 pending_changes,
                 deployed_names=self.topology.deployed_names,
+                on_late=self.topology.on_late,
             )
             nodes.append(node)
             if isinstance(spec, SinkNode):

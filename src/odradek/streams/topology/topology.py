@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
 from odradek.streams.errors import TopologyError
@@ -59,6 +59,8 @@ class Topology:
         self.copartitioned_sources: list[frozenset[str]] = []
         # The stores and repartition topics that `edits.renaming` has renamed, by the generated names that the operators still use.
         self.deployed_names: dict[str, str] = {}
+        # Called whenever a window or a join drops a late record.
+        self.on_late: Callable[[], object] | None = None
 
     def add(self, node: Node) -> None:
         if node.name in self.nodes:

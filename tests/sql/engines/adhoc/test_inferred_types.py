@@ -114,7 +114,7 @@ def test_result_becomes_arrow_without_rows(cluster, monkeypatch):
     monkeypatch.delattr(running, "rows_of")
     items = "SUM(fee) s, ARRAY[STRUCT(d := FROM_DAYS(1)), NULL] a, MAP('k' := 1.5) m, FROM_UNIXTIME(0) t, 2.5 d"
 
-    with odradek.sql.connect(bootstrap=cluster.kafka.bootstrap) as sql:
+    with odradek.sql.connect(bootstrap=cluster.kafka.bootstrap, dialect="ksqldb") as sql:
         assert sql.execute(f"SELECT {items} FROM payments").to_arrow().to_pylist() == [
             {
                 "S": 4400.5,

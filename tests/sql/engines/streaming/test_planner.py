@@ -90,6 +90,7 @@ def test_a_sink_topic_inherits_its_partitions_and_keeps_windows_for_their_retent
 
 
 def test_internal_topics_have_the_names_of_ksqldb(engine):
+    engine.run("CREATE OR REPLACE STREAM s (k STRING KEY, n INT) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON', PARTITIONER='murmur2');")
     engine.run("CREATE STREAM r (id STRING) WITH (KAFKA_TOPIC='r', VALUE_FORMAT='JSON', PARTITIONS=3);")
     engine.run("CREATE STREAM o AS SELECT * FROM s JOIN r WITHIN 1 SECOND ON k = id;")
     topology = engine.queries["CSAS_O_0"].runnable.app.topology()

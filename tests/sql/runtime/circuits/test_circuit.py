@@ -244,7 +244,7 @@ def test_read_fails_with_the_progress_while_a_restarted_server_recomputes_the_vi
 def test_paused_view_fails_instead_of_omitting_a_row_that_its_topic_has_in_another_format(books):
     books.run("PAUSE @itemized")
     with books.stopped_server():
-        books.platform.producer.send(books.topic("itemized"), b"\xff", key=b'{"ID":2}')
+        books.platform.producer.send(books.topic("itemized"), b"\xff", key=b'{"id":2}')
         books.platform.producer.flush()
         shutil.rmtree(books.platform.folder / "state")
 
@@ -264,7 +264,7 @@ def test_paused_view_fails_instead_of_omitting_a_row_that_its_topic_has_in_anoth
 
 def test_topic_is_repaired_after_another_writer_and_after_its_deletion(books):
     topic, admin = books.topic("billed"), books.platform.cluster.admin
-    books.platform.producer.send(topic, b'{"ID":9,"CENTS":9}', key=b'{"ID":9}')
+    books.platform.producer.send(topic, b'{"id":9,"cents":9}', key=b'{"id":9}')
     books.platform.producer.flush()
     eventually(lambda: books.published("billed"), [(1, 1), (9, 9), None])
 

@@ -235,4 +235,4 @@ def test_embedded_program_can_open_more_results_than_there_are_slots(kafka, tmp_
     with connect(bootstrap=kafka.bootstrap, settings={SLOTS: 1, "state.dir": str(tmp_path), "ksql.service.id": "embedded"}) as sql:
         rows, table, last = (sql.execute("SELECT n FROM numbers ORDER BY n LIMIT 2") for _ in range(3))
 
-        assert (rows.fetchall(), table.to_arrow().to_pydict(), last.fetchall()) == ([(0,), (1,)], {"N": [0, 1]}, [(0,), (1,)])
+        assert (rows.fetchall(), table.to_arrow().to_pydict(), last.fetchall()) == ([(0,), (1,)], {"n": [0, 1]}, [(0,), (1,)])

@@ -71,7 +71,7 @@ def test_standard_encoding_holds_for_every_reader_of_the_topic(stack, format_nam
         sink.await_equal(source, target, (oracle, f'SELECT shop, due, total, mean, "lastOrder" FROM {view}'))
 
     with stack.following(source):
-        stack.sql(f"CREATE MATERIALIZED VIEW {view} WITH (ENCODING = 'STANDARD', FORMAT = '{format_name}') AS {query}")
+        stack.sql(f"CREATE MATERIALIZED VIEW {view} WITH (FORMAT = '{format_name}') AS {query}")
         # ROWPARTITION makes it read the topic.
         stack.sql(f'CREATE MATERIALIZED VIEW {view}_copy AS SELECT shop, due, total, mean, "lastOrder", ROWPARTITION AS part FROM {view}')
         sink = stack.sink(view, target)
@@ -105,7 +105,7 @@ def test_view_moves_to_the_standard_encoding_with_its_sink(stack):
     query = "SELECT due, amount / 3 AS third FROM {} WHERE due IS NOT NULL"
     queries = (query.format("orders"), "SELECT due, third FROM moved")
     with stack.following(source):
-        stack.sql(f"CREATE MATERIALIZED VIEW moved AS {query.format(f'{source.name}.orders')}")
+        stack.sql(f"CREATE MATERIALIZED VIEW moved WITH (ENCODING = 'KSQLDB') AS {query.format(f'{source.name}.orders')}")
         sink = stack.sink("moved", target)
         sink.await_equal(source, target, queries)
         assert {(*key, value["DUE"]) for key, value in published(stack, "MOVED")} == {("_ROW_ID", 20_516)}
@@ -136,7 +136,7 @@ def test_avro_schemas_follow_the_precision_of_the_database(stack):
             lambda: [precisions(stack, subject) for subject in subjects], [[38], [11, 20, 5], [38], [11, 20, 38, 38]], timeout_s=WAIT_S
         )
         stack.sql("REFRESH MATERIALIZED VIEW typed")
-        amounts = sorted(((value["ID"], value["AMOUNT"]) for _, value in published(stack, "TYPED")), key=repr)
+        amounts = sorted(((value["id"], value["amount"]) for _, value in published(stack, "TYPED")), key=repr)
         assert (amounts, stack.record_keys(table)) == (source.rows("SELECT id, amount FROM orders"), keys)
 
         source.run(

@@ -132,8 +132,8 @@ def test_replacement_publishes_its_columns_with_its_rows(shop):
     moved = shop.description(old_topic)
     assert moved.topic != old_topic
     assert [(column.field, column.is_key, column.is_hidden) for column in moved.columns] == [
-        ("NOTE", False, False),
-        ("_ROW_ID", True, True),
+        ("note", False, False),
+        ("_row_id", True, True),
     ]
     assert shop.description(moved.topic) == moved
 

@@ -46,7 +46,7 @@ class EndlessSession:
     """Every query returns rows without end, or none after `is_idle` is set."""
 
     catalog = Catalog()
-    settings = SqlSettings({"bootstrap.servers": "127.0.0.1:1"})
+    settings = SqlSettings({"bootstrap.servers": "127.0.0.1:1", "ksql.dialect": "ksqldb"})
     parse = staticmethod(parse_statement)
     types = ()
     reads = SimpleNamespace(state=SimpleNamespace(catalog=catalog), reusable_plan=lambda *_: None, functions=lambda _: None)

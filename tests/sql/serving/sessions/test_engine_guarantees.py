@@ -48,7 +48,9 @@ def test_a_result_that_cannot_be_written_stops_its_query_by_default(broker, serv
     # Protobuf has no NULL elements.
     source.send(json.dumps({"text": "x" * 1_000} if cause == "rejected" else {"tags": [None]}))
     source.send('{"text": "y"}')
-    with connect(server.url, settings={"ksql.fail.on.production.error": False} if is_lenient else {}) as sql:
+    # A transaction cannot commit without a record that the broker has rejected.
+    lenient = {"ksql.fail.on.production.error": False} | ({"processing.guarantee": "at_least_once"} if cause == "rejected" else {})
+    with connect(server.url, settings=lenient if is_lenient else {}) as sql:
         sql.execute(f"CREATE STREAM s (text STRING, tags ARRAY<INT>) WITH (KAFKA_TOPIC='{source}', VALUE_FORMAT='JSON')")
         sql.execute(f"CREATE STREAM copy WITH (KAFKA_TOPIC='{sink}', VALUE_FORMAT='PROTOBUF_NOSR') AS SELECT * FROM s")
         if is_lenient:

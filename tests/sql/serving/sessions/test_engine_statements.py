@@ -109,15 +109,15 @@ def test_every_type_reaches_python_and_arrow(broker, opened):
         ]
 
 
-def test_query_with_state_warns_unless_its_guarantee_was_chosen(broker, opened):
+def test_query_runs_exactly_once_unless_another_guarantee_was_chosen(broker, opened):
     with opened() as sql:
         sql.execute(ORDERS.format(broker.create_topic()))
-        (warning,) = sql.execute(TOTALS).warnings
-        assert "can count or emit records twice" in warning
-        assert sql.execute("CREATE STREAM copied AS SELECT * FROM orders").warnings == []
-        for guarantee in ("at_least_once", "exactly_once_v2"):
-            sql.execute(f"SET 'processing.guarantee' = '{guarantee}'")
-            assert sql.execute(TOTALS.replace("totals", guarantee)).warnings == []
+        assert sql.execute(TOTALS).warnings == []
+        sql.execute("SET 'processing.guarantee' = 'at_least_once'; CREATE STREAM copied AS SELECT * FROM orders")
+        queries = sql.execute("SHOW QUERIES EXTENDED").entity["queryDescriptions"]
+
+    guarantees = {query["sinks"][0]: query["overriddenProperties"]["processing.guarantee"] for query in queries}
+    assert guarantees == {"TOTALS": "exactly_once_v2", "COPIED": "at_least_once"}
 
 
 def test_latest_means_the_time_of_the_statement_even_if_the_query_first_runs_later(broker, opened):
@@ -125,7 +125,7 @@ def test_latest_means_the_time_of_the_statement_even_if_the_query_first_runs_lat
     orders.send('{"amount": 100}', key="ada")
     with opened() as sql:
         created = sql.execute("SET 'auto.offset.reset' = 'latest';" + ORDERS.format(orders) + TOTALS)
-    assert f"skips the records that are already in {orders}" in created.warnings[0]
+    assert created.warnings == []
     orders.send('{"amount": 1}', key="ada")
     with opened() as sql:
         assert rows(sql, "SELECT * FROM totals") == [("ada", 1.0)]
@@ -329,7 +329,7 @@ def test_table_with_a_header_column(broker, service, tmp_path):
 def test_producer_of_a_query_does_not_create_a_missing_topic(broker, service, tmp_path):
     broker.create_topic("kept")
     with sql_server(broker.bootstrap, tmp_path, service) as server, connect(server.url) as sql:
-        sql.execute(ORDERS.format("kept") + TOTALS)
+        sql.execute("SET 'processing.guarantee' = 'at_least_once';" + ORDERS.format("kept") + TOTALS)
         (deployment,) = server.engine.services.state.deployments.values()
         given = StreamsSettings("stalled", build_query(server.engine.services, deployment).app.settings).producer("stalled", "")
 

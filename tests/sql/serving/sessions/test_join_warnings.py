@@ -16,8 +16,8 @@ def sql(broker, service, tmp_path):
         yield connection
 
 
-def create_sources(broker, sql, partitioner, order_times, table_properties=""):
-    """The prices have the timestamp 2."""
+def create_sources(broker, sql, partitioner, order_times, table_properties=", PRELOAD = false"):
+    """The prices have the timestamp 2. Both sources declare murmur2, so a join does not repartition them."""
     producer = Producer({"bootstrap.servers": broker.bootstrap, "partitioner": partitioner})
     for source, times in (("STREAM orders (id STRING", order_times), ("TABLE prices (id STRING PRIMARY", [2])):
         topic = broker.create_topic(partitions=3, settings={"retention.ms": -1})
@@ -26,7 +26,8 @@ def create_sources(broker, sql, partitioner, order_times, table_properties=""):
                 producer.produce(topic, '{"n": 1}', key=f"k{number}", timestamp=timestamp)
         assert producer.flush(60) == 0
         sql.execute(
-            f"CREATE {source} KEY, n INT) WITH (KAFKA_TOPIC='{topic}', VALUE_FORMAT='JSON'{table_properties * ('TABLE' in source)})"
+            f"CREATE {source} KEY, n INT) WITH (KAFKA_TOPIC='{topic}', VALUE_FORMAT='JSON', PARTITIONER='murmur2'"
+            f"{table_properties * ('TABLE' in source)})"
         )
 
 

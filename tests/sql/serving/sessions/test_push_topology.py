@@ -21,7 +21,7 @@ from odradek.sql.serving.reads.push import LocalTopology
 
 @pytest.mark.parametrize("name", ["JSON", "AVRO"])
 def test_a_stream_record_joins_the_table_rows_that_precede_it_in_the_same_batch(name):
-    settings, catalog, rows = SqlSettings({}), Catalog(), []
+    settings, catalog, rows = SqlSettings({"ksql.dialect": "ksqldb"}), Catalog(), []
     env = Environment(
         formats=Formats(MemoryRegistry()), functions=Functions({}), topic=lambda _: TopicInfo(1, 1), settings=settings.planning
     )

@@ -11,7 +11,7 @@ from odradek.sql.engines.streaming.distinct_counts import add_member_store, stor
 from odradek.sql.engines.streaming.flow import Assembly, Flow, StreamFlow, TableFlow, View, picker
 from odradek.sql.engines.streaming.serdes import StateSerde
 from odradek.sql.language.analysis.scopes import referenced
-from odradek.sql.language.catalog.plan import Aggregate, Derived, Join
+from odradek.sql.language.catalog.plan import Aggregate, Derived, Join, Write
 from odradek.sql.language.codegen.aggregation import compile_aggregates, is_distinct_count
 from odradek.sql.language.codegen.compiler import compile_row
 from odradek.sql.language.types.schema import Column
@@ -47,8 +47,12 @@ def aggregate(assembly: Assembly, step: Aggregate, flow: Flow) -> TableFlow:
         distinct_count=partial(stored_distinct_count, subtracts, None if step.window is None else 2 * step.window.size.ms + step.grace_ms),
     )
     states = [Column(f"KSQL_AGG_VARIABLE_{index}", sql_type) for index, sql_type in enumerate(functions.state_types)]
-    retention = None if step.window is None or step.window.retention is None else step.window.retention.ms
-    store = Materialized(f"{step.id}-Aggregate-Materialize", key=key_serde, value=StateSerde(states), retention=retention)
+    store = Materialized(
+        f"{step.id}-Aggregate-Materialize",
+        key=key_serde,
+        value=StateSerde(states),
+        retention=_retention_ms(assembly, step) if is_last else _stated_retention_ms(step),
+    )
     grouping: dict[str, Any] = {"key": key_serde, "value": StateSerde(layout), "name": f"{step.id}-GroupBy"}
     add, undo, result = functions.add, functions.undo, functions.result
     table: Table[Any, Any]
@@ -64,6 +68,18 @@ def aggregate(assembly: Assembly, step: Aggregate, flow: Flow) -> TableFlow:
     if step.window is None:
         return assembly.derive(stored, step, lambda key, state: key + result(state), step.shape.columns)
     return assembly.derive(stored, step, lambda key, state: (*key.key, key.start, key.end, *result(state)), step.shape.columns)
+
+
+def _stated_retention_ms(step: Aggregate) -> int | None:
+    return None if step.window is None or step.window.retention is None else step.window.retention.ms
+
+
+def _retention_ms(assembly: Assembly, step: Aggregate) -> int | None:
+    """How long the store keeps the windows of the query's result. None keeps them only while they are open."""
+    root = assembly.steps[0]
+    if step.window is None or step.window.retention is not None or not isinstance(root, Write) or root.window_retention_ms is None:
+        return _stated_retention_ms(step)
+    return max(root.window_retention_ms, step.window.size.ms + step.grace_ms)
 
 
 def _group_stream(step: Aggregate, flow: StreamFlow, group_key: Callable[[Row], Any], report_null: Callable[[Row, Row], None]) -> None:

@@ -32,6 +32,10 @@ MOVES_VIEW: Final = "plan/moves-view"
 HAS_NEW_FORMAT: Final = "plan/has-new-format"
 # Set for a statement that decides about unreadable records.
 HAS_SKIPS: Final = "plan/has-skips"
+# The names of the defaults that a persistent query was planned with. Without this fact, it has ksqlDB's plan.
+QUERY_DEFAULTS: Final = "plan/defaults"
+# In a view's stored plan: the view has the standard encoding unless it states another or replaces a view.
+HAS_STANDARD_ENCODING: Final = "has_standard_encoding"
 
 Offsets: TypeAlias = Mapping[TopicPartition, Sequence[int]]
 
@@ -86,6 +90,8 @@ class Environment:
     infer_stream_with: Callable[[str, Offsets], Source | None] = lambda name, offsets: None
     # Whether a view without a stored plan may have state from a release that stored none.
     has_views_without_plans: bool = False
+    # For a query of a headless server that has run before: the defaults with which it was first planned.
+    query_defaults: Collection[str] | None = None
     # Returns the keys of a topic's last records, or none if the user may not read them.
     newest_keys: Callable[[str], Sequence[bytes]] = lambda name: ()
     # Opens the column reader, which is in a higher layer, for the used columns of a persistent query's source.
@@ -122,6 +128,16 @@ class Facts:
         self.replaces_query = False
         # False for a query that has state from an earlier release.
         self.may_plan_exactly = recorded is None or EXACT_PLAN in recorded
+        # The defaults of a query that already exists. None for a new one.
+        self.kept_defaults = env.query_defaults if recorded is None else recorded.get(QUERY_DEFAULTS, ())
+
+    def adopts(self, default: str, *, applies: bool = True) -> bool:
+        """Return whether a persistent query has a default that ksqlDB lacks, and record that. `applies` decides for a new query."""
+        if self.kept_defaults is not None:
+            applies = default in self.kept_defaults
+        if applies:
+            self.recorded[QUERY_DEFAULTS] = sorted({*self.recorded.get(QUERY_DEFAULTS, ()), default})
+        return applies
 
     def plans_exactly(self) -> bool:
         """Return whether to depart from ksqlDB's plan, which would lose values here. Call this only where the two plans differ."""

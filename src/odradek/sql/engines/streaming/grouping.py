@@ -21,6 +21,8 @@ from odradek.sql.language.syntax.queries import Window
 from odradek.sql.language.types.schema import Column
 
 DAY_MS: Final = 86_400_000
+# The default with which a window's grace period starts at its end, and its row stays as long as in the query's topic.
+LASTING_WINDOWS: Final = "lasting-windows"
 # Each record updates this many windows at most.
 _MAX_OVERLAPPING_WINDOWS: Final = 100_000
 
@@ -75,7 +77,7 @@ def plan_grouping(
     info = None if window is None else WindowInfo(window.kind, None if window.kind == "SESSION" else window.size.ms)
     is_computed = not shape.is_keyed_by(group_by)
     grouped = Shape(columns, keys, internal_key_format(shape.key_format, keys, facts, is_computed=is_computed), info, True)
-    grace_ms = 0 if window is None else _checked_grace_ms(window, emits_final)
+    grace_ms = 0 if window is None else _checked_grace_ms(window, emits_final, facts)
     step = Aggregate(f"{scope_name}Aggregate", grouped, step, group_by, calls, window, grace_ms, emits_final)
     if having is not None:
         having = substituted(having, names)
@@ -84,7 +86,20 @@ def plan_grouping(
     return step, [substituted(expression, names) for expression in selected]
 
 
-def _checked_grace_ms(window: Window, emits_final: bool) -> int:
+def _default_grace_ms(window: Window, emits_final: bool, *, is_lasting: bool) -> int:
+    size_ms, retention_ms = window.size.ms, None if window.retention is None else window.retention.ms
+    if not is_lasting:
+        return 0 if emits_final else max(min(DAY_MS, retention_ms or DAY_MS) - size_ms, 0)
+    if emits_final:
+        raise SqlError(
+            "EMIT FINAL needs a GRACE PERIOD, which decides how long a window waits for late records before its result is emitted.",
+            window.position,
+            "Add one to the WINDOW clause, such as GRACE PERIOD 1 MINUTE. With 0 SECONDS, a window drops every late record.",
+        )
+    return DAY_MS if retention_ms is None else max(min(DAY_MS, retention_ms - size_ms), 0)
+
+
+def _checked_grace_ms(window: Window, emits_final: bool, facts: Facts) -> int:
     size_ms, advance_ms = window.size.ms, (window.advance or window.size).ms
     if not 0 < size_ms < 2**62:
         raise SqlError(f"Invalid window size: {window.size}", window.position)
@@ -95,8 +110,8 @@ def _checked_grace_ms(window: Window, emits_final: bool) -> int:
     if size_ms > advance_ms * _MAX_OVERLAPPING_WINDOWS:
         raise LimitExceeded(f"A window's SIZE can be at most {_MAX_OVERLAPPING_WINDOWS} times its ADVANCE BY.", window.position)
     retention_ms = None if window.retention is None else window.retention.ms
-    default_ms = 0 if emits_final else max(min(DAY_MS, retention_ms or DAY_MS) - size_ms, 0)
-    grace_ms = default_ms if window.grace is None else window.grace.ms
+    is_lasting = facts.adopts(LASTING_WINDOWS)
+    grace_ms = _default_grace_ms(window, emits_final, is_lasting=is_lasting) if window.grace is None else window.grace.ms
     if max(grace_ms, retention_ms or 0) >= 2**62:
         raise SqlError("The window's GRACE PERIOD or RETENTION is too long.", window.position)
     if retention_ms is not None and retention_ms < size_ms + grace_ms:

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 from odradek.sql.engines.streaming.flow import Assembly, Flow, StreamFlow, TableFlow
-from odradek.sql.engines.streaming.grouping import DAY_MS
+from odradek.sql.engines.streaming.ordered_join import ordered_join
 from odradek.sql.engines.streaming.serdes import FormatSerde, StateSerde
 from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.plan import Derived, Join, Step, first_source
@@ -53,15 +53,24 @@ def join(assembly: Assembly, step: Join, left: Flow, right: Flow, needed: Collec
         other = right.table
     else:
         assert step.within is not None
-        other, before, after, grace = assembly.stream(right, f"{step.id}-Right"), step.within.before, step.within.after, step.within.grace
+        other, before, after = assembly.stream(right, f"{step.id}-Right"), step.within.before, step.within.after
         options |= {"before": before.ms, "after": after.ms, "other_value": side_serde(assembly, step.right, right.layout)}
-        options |= {"grace": max(DAY_MS - 2 * before.ms, 0) if grace is None else grace.ms, "eager": grace is None}
+        options |= {"grace": step.grace_ms, "eager": step.within.grace is None}
         if step.kind == "RIGHT":
             stream, other = other, stream
             options["value"], options["other_value"] = options["other_value"], options["value"]
         if step.swaps_within:
             options |= {"before": after.ms, "after": before.ms}
     flow = StreamFlow(_method(stream, step)(other, joiner, **options), _layout(step, left, right))
+    flow.chain.add(assembly.counting(step))
+    return flow
+
+
+def join_in_order(assembly: Assembly, step: Join, left: StreamFlow, updates: StreamFlow, needed: Collection[str]) -> Flow:
+    """Join a stream with the table that has these updates."""
+    left.prune(needed)
+    updates.prune(needed)
+    flow = StreamFlow(ordered_join(assembly, step, left, updates, _joiner(step, left, updates)), _layout(step, left, updates))
     flow.chain.add(assembly.counting(step))
     return flow
 

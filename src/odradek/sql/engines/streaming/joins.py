@@ -7,16 +7,18 @@ from dataclasses import dataclass, replace
 from itertools import chain
 
 from odradek.sql.engines.streaming.environment import Facts
+from odradek.sql.engines.streaming.grouping import DAY_MS, LASTING_WINDOWS
 from odradek.sql.engines.streaming.keys import WINDOWED_REPARTITION, internal_key_format
 from odradek.sql.errors import NotSupported, SqlError
 from odradek.sql.language.analysis.join_conditions import JoinCondition
 from odradek.sql.language.analysis.resolution import FromClause, Input
 from odradek.sql.language.analysis.scopes import required_type, scope_of
 from odradek.sql.language.catalog.model import Source
-from odradek.sql.language.catalog.plan import Join, Rekey, Shape, Step, first_source
+from odradek.sql.language.catalog.plan import Aggregate, Join, Read, Rekey, Shape, Step, first_source
 from odradek.sql.language.formats.spec import FormatSpec
 from odradek.sql.language.syntax.expressions import ColumnRef, Expression
 from odradek.sql.language.syntax.formatting import format_expression
+from odradek.sql.language.syntax.queries import Within
 from odradek.sql.language.types.schema import Column
 from odradek.sql.language.types.sql_types import SqlType, backquoted
 from odradek.sql.sqlstates import NOT_SUPPORTED
@@ -199,9 +201,16 @@ class JoinPlanner:
             left = self._join(index - 1, key_format if level.is_left_keyed else None)
             is_raw = self._levels[index - 1].is_foreign_key
         self._check_partitions(left, join)
-        left = self._keyed(left, join.left_expression, level.is_left_keyed, is_raw, level.key_type, key_format, f"{name}LeftSourceKeyed")
+        left_id, right_id = f"{name}LeftSourceKeyed", f"{name}RightSourceKeyed"
+        is_left_foreign, is_right_foreign = self._is_foreign(left, left_id), self._is_foreign(join.right.step, right_id)
+        is_delayed = is_left_foreign or is_right_foreign or any(isinstance(step, Join) and step.is_ordered for step in left.walk())
+        left = self._keyed(
+            left, join.left_expression, level.is_left_keyed and not is_left_foreign, is_raw, level.key_type, key_format, left_id
+        )
         is_keyed = self._is_key(join.right_expression, join.right)
-        right = self._keyed(join.right.step, join.right_expression, is_keyed, True, level.key_type, key_format, f"{name}RightSourceKeyed")
+        right = self._keyed(
+            join.right.step, join.right_expression, is_keyed and not is_right_foreign, True, level.key_type, key_format, right_id
+        )
         if left.shape.window != right.shape.window and not key_format.uses_registry:
             raise NotSupported(WINDOWED_REPARTITION, join.comparison.position, "Both sources need the same window type and size.")
         candidates = self._key_columns(index)
@@ -212,9 +221,28 @@ class JoinPlanner:
         shape = Shape(columns, (Column(key_name, level.key_type, "key"),), key_format, left.shape.window, level.is_table)
         within = join.within
         swaps = join.kind == "RIGHT" and within is not None and within.before.ms != within.after.ms and self._facts.plans_exactly()
-        return Join(
+        step = Join(
             f"{name}Join", shape, left, right, join.kind, join.comparison, within, None, is_synthetic, self._stores_exactly(), swaps
         )
+        is_ordered = is_delayed and right.shape.is_table and not left.shape.is_table
+        return replace(step, grace_ms=0 if within is None else self._grace_ms(within), is_ordered=is_ordered)
+
+    def _grace_ms(self, within: Within) -> int:
+        if within.grace is not None:
+            return within.grace.ms
+        return DAY_MS if self._facts.adopts(LASTING_WINDOWS) else max(DAY_MS - 2 * within.before.ms, 0)
+
+    def _is_foreign(self, side: Step, step_id: str) -> bool:
+        """Whether a side is repartitioned because an unknown partitioner has placed its records. Streams writes all windowed keys."""
+        source = _placing_source(side)
+        applies = (
+            self._facts.kept_defaults is None
+            and source is not None
+            and not (source.is_derived or source.states_partitioner)
+            and side.shape.window is None
+            and self._facts.existing_topic(source.topic).partitions > 1
+        )
+        return self._facts.adopts(f"repartition/{step_id}", applies=applies)
 
     def _stores_exactly(self) -> bool:
         """A stored row also has the key and header columns, which its source's value format may not hold without loss."""
@@ -228,9 +256,11 @@ class JoinPlanner:
         left, right = join.left.step, join.right.step
         key = right.shape.keys[0]
         is_wrapped = right.shape.key_format.name == "JSON" and not right.shape.key_format.unwrap
-        if right.shape.key_format.uses_registry or is_wrapped:
+        right_id = f"{name}RightSourceKeyed"
+        is_foreign = self._is_foreign(right, right_id)
+        if right.shape.key_format.uses_registry or is_wrapped or is_foreign:
             key_format = internal_key_format(right.shape.key_format, [key], self._facts)
-            right = self._keyed(right, join.right_expression, True, True, key.type, key_format, f"{name}RightSourceKeyed")
+            right = self._keyed(right, join.right_expression, not is_foreign, True, key.type, key_format, right_id)
         shape = replace(left.shape, columns=left.shape.columns + right.shape.columns)
         return Join(
             f"{name}Join",
@@ -272,6 +302,16 @@ class JoinPlanner:
                 f"{second} partitions = {counts[1]}. Please repartition either one so that the number of partitions match.",
                 join.comparison.position,
             )
+
+
+def _placing_source(step: Step) -> Source | None:
+    """The source whose producers have chosen the partitions of a step's rows. None if the query has chosen them."""
+    while not isinstance(step, Read):
+        is_key_join = isinstance(step, Join) and step.foreign_key is None
+        if is_key_join or isinstance(step, Rekey) or (isinstance(step, Aggregate) and step.repartitions):
+            return None
+        step = step.inputs[0]
+    return step.source
 
 
 def _loses_columns(source: Source) -> bool:

@@ -32,7 +32,9 @@ class _Cte(NamedTuple):
 
 def plan_push(query: Query, catalog: Catalog, env: Environment) -> QueryPlan:
     """Plan SELECT ... EMIT CHANGES or EMIT FINAL."""
-    result = _with_distinct_topics(_QueryPlanner(catalog, Facts(env), False).select(query, {}, "").for_client())
+    # One task runs the whole query and keeps no results, so it needs none of the defaults of a persistent query.
+    facts = Facts(replace(env, query_defaults=()))
+    result = _with_distinct_topics(_QueryPlanner(catalog, facts, False).select(query, {}, "").for_client())
     sources = (step.source for step in result.walk() if isinstance(step, Read))
     labels = {one.name: one.label for source in sources for one in source.schema.columns}
     labels |= {one.alias: one.label for one in nodes_of(query) if isinstance(one, SelectExpression) and one.alias}

@@ -47,13 +47,29 @@ class StepBuilder:
         assert isinstance(step, Join)
         return self._join(step, needed)
 
+    def _records(self, step: Read, columns: Collection[str]) -> StreamFlow:
+        flow = self._sources.read(step, columns)
+        realignment = self._realignments.get(step.source.topic)
+        return flow if realignment is None else realigned(self._assembly, step, flow, realignment)
+
+    def _updates(self, step: Step, needed: Collection[str]) -> StreamFlow:
+        """Return the updates of a table. Those of a source need no store."""
+        if isinstance(step, Read):
+            return self._records(step, {column.name for column in step.shape.columns}.intersection(needed))
+        if isinstance(step, Rekey):
+            updates = self._updates(step.input, needed)
+            updates.chain.changes_key = True
+            updates.chain.add(self._assembly.counting(step))
+            return updates
+        flow = self.build(step, needed)
+        assert isinstance(flow, TableFlow)
+        return flow.changes()
+
     def _read(self, step: Read, needed: Collection[str]) -> Flow:
         assembly, shape = self._assembly, step.shape
         names = {column.name for column in shape.columns}
         own = names if shape.is_table and self._stores_all else names.intersection(needed)
-        flow = self._sources.read(step, own)
-        if (realignment := self._realignments.get(step.source.topic)) is not None:
-            flow = realigned(assembly, step, flow, realignment)
+        flow = self._records(step, own)
         assembly.reserve_names((3 if shape.is_table else 1) + bool(step.prefix))
         if not shape.is_table:
             return flow
@@ -150,6 +166,10 @@ class StepBuilder:
             # A stored row must not be empty or, in the DELIMITED format, a single null.
             if read.source.value_format.name == "DELIMITED" or needed.isdisjoint(column.name for column in read.shape.columns):
                 needed.add(f"{read.prefix}ROWTIME")
+        if step.is_ordered:
+            updates, stream = self._updates(step.right, needed), self.build(step.left, needed)
+            assert isinstance(stream, StreamFlow)
+            return joining.join_in_order(self._assembly, step, stream, updates, needed)
         # The order decides the generated names, and follows ksqlDB's.
         if step.right.shape.is_table and not step.left.shape.is_table:
             right, left = self.build(step.right, needed), self.build(step.left, needed)

@@ -10,6 +10,7 @@ from typing import Any, Literal
 from odradek.sql.engines.streaming.environment import Environment, is_true
 from odradek.sql.engines.streaming.flow import Assembly, Flow, StreamFlow, TableFlow, picker
 from odradek.sql.engines.streaming.operators import RowFunction
+from odradek.sql.engines.streaming.ordered_join import waiting_settings
 from odradek.sql.engines.streaming.processing_log import ProcessingFailure, RecordPosition, causes_of, unreadable_label
 from odradek.sql.engines.streaming.realignment import Realignment
 from odradek.sql.engines.streaming.republishing import republished
@@ -78,7 +79,7 @@ def build(
         # Any handler other than `fail` makes the runtime send and watch each result separately, which costs more than the query.
         "production.exception.handler": "fail" if is_true(env.settings.get("ksql.fail.on.production.error")) else _skipping_handler(log),
     }
-    assembly = Assembly(Streams(application_id, {**streams_settings, **handlers}), env, root, log)
+    assembly = Assembly(Streams(application_id, {**waiting_settings(root), **streams_settings, **handlers}), env, root, log)
     result = root.input if isinstance(root, Write | Push) else root
     flow = StepBuilder(assembly, result if isinstance(root, Write) else None, realignments or {}).build(result, ())
     table = _table_access(assembly, plan, flow) if isinstance(flow, TableFlow) and not isinstance(root, Push) else None

@@ -34,6 +34,8 @@ class PersistentQuery:
     settings: Mapping[str, Any] = field(default_factory=dict)
     # Whether the plan departs from ksqlDB's to keep values exact. A replacement must do the same, because it keeps the state.
     is_exact: bool = False
+    # The defaults that it was planned with, and that ksqlDB lacks. A replacement keeps them too.
+    defaults: frozenset[str] = frozenset()
     # For a view, the sources and plain views that its statement names.
     parents: tuple[str, ...] = ()
     # Why it is suspended for good: another user has dropped or changed what it reads.

@@ -101,6 +101,9 @@ class Source:
     # ON_ERROR = 'SKIP', and the records of SKIP UNREADABLE RECORDS, which are not a part of the declaration.
     skips_errors: bool = False
     skipped: Skips = field(default=Skips(), compare=False)
+    # Whether its statement has PARTITIONER, and whether it has PRELOAD.
+    states_partitioner: bool = False
+    states_preload: bool = False
 
     @property
     def database(self) -> str | None:

@@ -156,6 +156,10 @@ class Join(Step):
     stores_exactly: bool = False
     # A RIGHT join swaps its sides. Plans of earlier releases do not swap the bounds of WITHIN with them, and neither does ksqlDB.
     swaps_within: bool = False
+    # The grace period of a join of two streams.
+    grace_ms: int = 0
+    # True if a stream's records wait until the table has reached their time, because a repartition topic does not keep that order.
+    is_ordered: bool = False
 
     @property
     def inputs(self) -> tuple[Step, ...]:
@@ -186,6 +190,8 @@ class Write(UnaryStep):
     """Writes the results of a persistent query to its sink's topic."""
 
     sink: Source
+    # How long the sink's topic keeps its records, if the query keeps its windows as long.
+    window_retention_ms: int | None = None
 
     def describe(self) -> str:
         return f"[ SINK ] {self.sink.kind.lower()} {self.sink.name} to topic {self.sink.topic}"
@@ -245,6 +251,12 @@ class QueryPlan:
 def first_source(step: Step) -> Source:
     """Return the leftmost source, from which a query inherits its formats and its partition count."""
     return next(each.source for each in step.walk() if isinstance(each, Read))
+
+
+def has_windows(root: Step) -> bool:
+    """Whether a query has a windowed aggregation or a join of two streams."""
+    windows = (step.window if isinstance(step, Aggregate) else step.within for step in root.walk() if isinstance(step, Aggregate | Join))
+    return any(window is not None for window in windows)
 
 
 def _listed(expressions: tuple[Expression, ...]) -> str:

@@ -131,6 +131,22 @@ def record_reader(source: Source, formats: Formats, used: Collection[str] | None
     return read
 
 
+def time_reader(source: Source, formats: Formats) -> Callable[[RawRecord], int]:
+    """Return the function from a record to its ROWTIME. A record without a readable TIMESTAMP column has its own timestamp."""
+    if source.timestamp is None:
+        return lambda record: record.timestamp_ms
+    read, index = record_reader(source, formats, ()), source_columns(source).index(PSEUDO_COLUMNS[0])
+
+    def time_of(record: RawRecord) -> int:
+        try:
+            row = read(record)
+        except FormatError:
+            row = None
+        return record.timestamp_ms if row is None else int(row[index])
+
+    return time_of
+
+
 def topic_reader(source: Source, formats: Formats, used: Sequence[int]) -> Callable[[RawRecord], Row]:
     """Read the `used` columns of an undeclared topic. As in an ad hoc query, a null value is a row, and unused parts are not decoded."""
     schema, names = source.schema, {source_columns(source)[index].name for index in used}

@@ -7,7 +7,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, Final
 
-from odradek.sql.engines.streaming.environment import EXACT_PLAN, Environment, Facts
+from odradek.sql.engines.streaming.environment import EXACT_PLAN, QUERY_DEFAULTS, Environment, Facts
+from odradek.sql.engines.streaming.grouping import LASTING_WINDOWS
 from odradek.sql.engines.streaming.properties import CREATE_AS_PROPERTIES, CREATE_PROPERTIES, WithClause
 from odradek.sql.engines.streaming.queries import plan_persistent, plan_source_table
 from odradek.sql.errors import NeedsOtherStatement, NotFound, NotSupported, SqlError
@@ -15,7 +16,7 @@ from odradek.sql.language.analysis.names import located
 from odradek.sql.language.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.catalog.name_cases import check_cases
-from odradek.sql.language.catalog.plan import Aggregate, Join, QueryPlan, first_source
+from odradek.sql.language.catalog.plan import Aggregate, Join, QueryPlan, Write, first_source
 from odradek.sql.language.dialect import Dialect
 from odradek.sql.language.syntax.statements import (
     AlterSkips,
@@ -51,7 +52,7 @@ from odradek.sql.runtime.ddl.sinks import fitted_to, new_sink, persistent_plan
 from odradek.sql.runtime.ddl.skip_commands import alter_skips
 from odradek.sql.runtime.ddl.table_inputs import check_table_swap
 from odradek.sql.runtime.ddl.table_types import with_stored_types
-from odradek.sql.runtime.ddl.topics import topic_to_create
+from odradek.sql.runtime.ddl.topics import kept_ms, topic_to_create
 from odradek.sql.runtime.ddl.view_commands import create_view, suggesting_view
 from odradek.sql.runtime.ddl.view_readers import check_readers_follow, check_used_columns
 
@@ -82,7 +83,8 @@ def plan_command(
     if command.start is not None:
         if command.start.sink is not None:
             command.catalog.check_topic_owner(command.start.sink)
-        query = replace(command.start, settings=env.settings, is_exact=EXACT_PLAN in known.recorded)
+        defaults = frozenset(known.recorded.get(QUERY_DEFAULTS, ()))
+        query = replace(command.start, settings=env.settings, is_exact=EXACT_PLAN in known.recorded, defaults=defaults)
         command = replace(command, catalog=command.catalog.with_query(query), start=query)
     if not known.is_replay:
         check_used_columns(command.catalog)
@@ -197,6 +199,8 @@ def _create_as(statement: CreateAsSelect, text: str, catalog: Catalog, facts: Fa
         return skipped
     facts.may_plan_exactly &= all(one.is_exact for one in catalog.writers(name))
     facts.replaces_query = bool(catalog.writers(name))
+    if facts.replaces_query:
+        facts.kept_defaults = catalog.writers(name)[0].defaults
     with suggesting_view(statement.query, catalog, facts):
         result = plan_persistent(statement.query, name, catalog, facts)
     sink = new_sink(statement, result, clause, text, facts)
@@ -205,11 +209,18 @@ def _create_as(statement: CreateAsSelect, text: str, catalog: Catalog, facts: Fa
     plan = persistent_plan(result, sink)
     if name in plan.sources:
         raise SqlError(f"Source name '{name}' should not be referenced itself.")
-    windows = (step.window for step in result.walk() if isinstance(step, Aggregate) and step.window is not None)
-    retention_ms = next((window.retention.ms for window in windows if window.retention is not None), None)
+    aggregates = [step for step in result.walk() if isinstance(step, Aggregate)]
+    windows = [(step.window, step.grace_ms) for step in aggregates if step.window is not None]
+    retention_ms = next((window.retention.ms for window, _ in windows if window.retention is not None), None)
+    keeps_windows = bool(windows) and sink.window is not None and facts.adopts(LASTING_WINDOWS)
+    if keeps_windows and retention_ms is None and "RETENTION_MS" not in clause:
+        retention_ms = max(window.size.ms + grace_ms for window, grace_ms in windows)
     parent = facts.existing_topic(first_source(result).topic)
     # The sink of a replaced query keeps its partitions, even if the source has gained some.
     topic = topic_to_create(sink, clause, facts, (name in catalog.sources and facts.topic(sink.topic)) or parent, retention_ms)
+    if keeps_windows:
+        assert isinstance(plan.root, Write)
+        plan = replace(plan, root=replace(plan.root, window_retention_ms=kept_ms(topic, facts.topic(sink.topic))))
     notices = _join_notices(plan)
     if replaced := _replaced_query(sink, plan, catalog, facts):
         old = catalog.queries[replaced].plan

@@ -95,6 +95,8 @@ def declared_source(statement: CreateSource, clause: WithClause, text: str, fact
         has_source_order=has_source_order,
         skips_errors=bool(clause.skips_errors()),
         skipped=Skips() if old is None else old.skipped,
+        states_partitioner="PARTITIONER" in clause,
+        states_preload="PRELOAD" in clause,
     )
 
 

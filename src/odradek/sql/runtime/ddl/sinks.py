@@ -39,7 +39,9 @@ def new_sink(statement: CreateAsSelect, result: Project, clause: WithClause, tex
     schema = Schema(shape.keys + shape.columns)
     timestamp = clause.timestamp(schema)
     sink = Source(statement.name, statement.kind, schema, topic, key_format, value_format, shape.window, timestamp, False, True, text)
-    return replace(sink, is_preloaded=clause.preload(statement.kind) if "PRELOAD" in clause else inherits_preload(result))
+    if "PRELOAD" in clause:
+        return replace(sink, is_preloaded=clause.preload(statement.kind), states_preload=True)
+    return replace(sink, is_preloaded=inherits_preload(result))
 
 
 def _format(

@@ -13,6 +13,8 @@ from odradek.sql.runtime.ddl.command import NewTopic
 
 _VALID_NAME: Final = re.compile(r"[a-zA-Z0-9._-]{1,249}")
 _DEFAULT_RETENTION_MS: Final = 604_800_000
+# A thousand years, to which stores can still add their own periods.
+_FOREVER_MS: Final = 1_000 * 365 * 86_400_000
 
 
 def topic_to_create(
@@ -57,6 +59,15 @@ def topic_to_create(
     if policy != "compact" and retention_ms is not None:
         settings["retention.ms"] = str(retention_ms)
     return NewTopic(name, partitions, None if replicas == -1 else replicas, settings)
+
+
+def kept_ms(new: NewTopic | None, existing: TopicInfo | None) -> int:
+    """How long a topic keeps its records, whether a statement creates it or it exists."""
+    if new is not None:
+        retention_ms = int(new.settings.get("retention.ms", _DEFAULT_RETENTION_MS))
+    else:
+        retention_ms = _DEFAULT_RETENTION_MS if existing is None or existing.retention_ms is None else existing.retention_ms
+    return _FOREVER_MS if retention_ms == -1 else min(retention_ms, _FOREVER_MS)
 
 
 def _check_existing(name: str, existing: TopicInfo, partitions: int | None, replicas: int | None, retention_ms: int | None) -> None:

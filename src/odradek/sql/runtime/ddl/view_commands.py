@@ -7,7 +7,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from odradek.sql.engines.streaming.environment import FOLLOWS_INPUT_TYPES, VIEW_PLAN, Facts, TopicInfo
+from odradek.sql.engines.streaming.environment import FOLLOWS_INPUT_TYPES, HAS_STANDARD_ENCODING, VIEW_PLAN, Facts, TopicInfo
 from odradek.sql.engines.streaming.properties import VIEW_PROPERTIES, WithClause
 from odradek.sql.engines.streaming.queries import plan_source_table
 from odradek.sql.engines.views.collations import require_collations
@@ -267,6 +267,8 @@ def _new_plan(statement: CreateView, clause: WithClause, catalog: Catalog, facts
         stored[_BINDS_IDENTITIES] = True
     if source_types := {column.name: column.source_type for column in view.columns if column.source_type}:
         stored["source_types"] = source_types
+    if facts.dialect.is_standard and old is None and not may_have_state and "ENCODING" not in clause:
+        stored[HAS_STANDARD_ENCODING] = True
     stored[PRECISIONS] = declared_precisions(sources.pin(statement.query) if facts.replanned is None else statement.query, view, catalog)
     return stored
 

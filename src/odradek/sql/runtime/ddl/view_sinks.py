@@ -6,7 +6,7 @@ import json
 from collections.abc import Sequence
 from dataclasses import replace
 
-from odradek.sql.engines.streaming.environment import FOLLOWS_INPUT_TYPES, MOVES_VIEW, VIEW_PLAN, Facts
+from odradek.sql.engines.streaming.environment import FOLLOWS_INPUT_TYPES, HAS_STANDARD_ENCODING, MOVES_VIEW, VIEW_PLAN, Facts
 from odradek.sql.engines.streaming.properties import WithClause, part_name
 from odradek.sql.engines.views.plan import ViewPlan
 from odradek.sql.errors import NeedsOtherStatement, SqlError
@@ -29,7 +29,7 @@ def new_view_sink(statement: CreateView, view: ViewPlan, clause: WithClause, tex
     """`old` has the default formats."""
     is_standard = states_standard_encoding(clause)
     if is_standard is None:
-        is_standard = old is not None and old.value_format.has_standard_encoding
+        is_standard = HAS_STANDARD_ENCODING in facts.recorded[VIEW_PLAN] if old is None else old.value_format.has_standard_encoding
     precisions: dict[str, int] | None = facts.recorded[VIEW_PLAN].get(PRECISIONS)
 
     def spec(columns: Sequence[Column], is_key: bool) -> FormatSpec:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import shutil
-from collections.abc import Collection, Coroutine, Iterable
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable
 from contextlib import suppress
 from functools import partial
 from operator import attrgetter
@@ -15,6 +15,8 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import OdradekError
 from odradek.base.path_checks import path_exists
 from odradek.changes.view_status import ViewCondition, reason_of
+from odradek.client import TopicPartition
+from odradek.sql.engines.streaming.ordered_join import has_joined, has_ordered_join
 from odradek.sql.engines.streaming.preloading import awaited_tables
 from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.databases import DatabaseSource
@@ -47,6 +49,7 @@ from odradek.sql.runtime.server.settings import QUERIES_FILE
 from odradek.sql.runtime.server.state import Deployment
 from odradek.streams.assignment.task_id import HostInfo
 from odradek.streams.query.model import StoreUnavailable
+from odradek.streams.runtime.positions.offset_metadata import decode_offset_metadata
 from odradek.streams.runtime.state.state_directory import application_directory
 from odradek.streams.runtime.worker import Worker
 from odradek.streams.settings import StreamsSettings
@@ -460,6 +463,21 @@ class PersistentQueries:
                 if all(max(committed.get(one, 0), starts[one]) >= end for one, end in ends.items()):
                     break
                 await pause()
+            if topics is inputs and has_ordered_join(deployment.query.plan.root):
+                await self._await_held_records(runner, pause)
+
+    async def _await_held_records(self, runner: QueryRunner, pause: Callable[[], Awaitable[bool]]) -> None:
+        """Wait until the query has joined the records that wait for a table now."""
+        application_id = runner.deployment.application_id
+
+        async def committed_values() -> dict[TopicPartition, dict[str, int]]:
+            offsets = (await self._services.cluster.admin.committed_offsets([application_id])).single()
+            return {partition: decode_offset_metadata(offset.metadata or "")[1] for partition, offset in offsets.items()}
+
+        before = current = await committed_values()
+        while runner.is_active and not all(has_joined(values, current.get(partition, {})) for partition, values in before.items()):
+            await pause()
+            current = await committed_values()
 
     async def cleaned_up(self, timeout_s: float) -> None:
         """Wait until the terminated queries are gone, or for `timeout_s`."""

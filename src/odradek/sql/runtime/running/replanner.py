@@ -18,6 +18,7 @@ from odradek.base.errors import OdradekError
 from odradek.changes.readability import Condition, table_condition
 from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.catalog import PersistentQuery
+from odradek.sql.language.dialect import Dialect
 from odradek.sql.language.syntax.formatting import quoted_if_needed
 from odradek.sql.runtime.databases.source_catalogs import SourceCatalogs
 from odradek.sql.runtime.ddl.view_migrations import current_tables, has_lost_input, replan_cause
@@ -189,7 +190,9 @@ class Replanner:
         return Change(
             statement=statement,
             text=deployment.query.statement,
-            settings=SqlSettings(given | record.original_properties | record.streams_properties),
+            settings=SqlSettings(
+                given | Dialect.of(record.original_properties).settings | record.original_properties | record.streams_properties
+            ),
             permissions=Permissions(services, owner),
             overrides=record.streams_properties,
             replanned=deployment.query.id,

@@ -29,6 +29,7 @@ from odradek.sql.engines.views.topology import RunnableView
 from odradek.sql.errors import IncompleteChange
 from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.language.catalog.model import Source
+from odradek.sql.language.catalog.plan import has_windows
 from odradek.sql.language.formats.codecs import Formats
 from odradek.sql.libraries import has_column_libraries
 from odradek.sql.runtime.circuits.election import EMBEDDED_CLIENT
@@ -45,7 +46,7 @@ from odradek.sql.runtime.running.view_placement import view_placement
 from odradek.sql.runtime.running.view_progress import ViewProgress
 from odradek.sql.runtime.running.view_usage import ViewUsage, directory_bytes
 from odradek.sql.runtime.server.cluster import Cluster
-from odradek.sql.runtime.server.failure_marks import MARK_NAME, failure_mark
+from odradek.sql.runtime.server.failure_marks import LATE_MARK_NAME, MARK_NAME, failure_mark
 from odradek.sql.runtime.server.processing_log import FAILURE_PREFIX
 from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.settings import (
@@ -151,7 +152,10 @@ def build_query(
         staging_topic = None if deployment.phase == "LIVE" else deployment.staging_topic
         return plan.build(deployment.application_id, streams, environment, log=on_failure, staging_topic=staging_topic)
     environment = replace(environment, open_read_ahead=_open_read_ahead)
-    return build(plan, deployment.application_id, streams, environment, log=on_failure, realignments=realignments)
+    query = build(plan, deployment.application_id, streams, environment, log=on_failure, realignments=realignments)
+    if mark is not None and offset_values is not None:
+        query.app.graph.on_late = partial(offset_values.__setitem__, LATE_MARK_NAME, mark.value)
+    return query
 
 
 def _open_read_ahead(source: Source, used: Collection[str] | None, formats: Formats) -> ReadAhead | None:
@@ -175,6 +179,7 @@ class QueryRunner(Runner):
         super().__init__(services, deployment, is_paused)
         self.has_thread = needs_thread(deployment)
         self._missed: list[str] = []
+        self._has_late = False
         self._has_failed = self._runs_elsewhere = False
         # Whether the view has stopped until a source table has its former key again.
         self.awaits_key = False
@@ -338,8 +343,9 @@ class QueryRunner(Runner):
             self.warnings = await self.view.warnings(is_paused=self._is_held()) + of_tasks + self._retyped_inputs()
         elif self.running is not None:
             workers = await self.running.instance.status()
-            has_late = "late" in dropped_by_reason(task for worker in workers for task in worker.tasks)
-            self.warnings = [*distinct_warnings(workers), *[LATE_RECORDS] * has_late]
+            self._has_late = self._has_late or "late" in dropped_by_reason(task for worker in workers for task in worker.tasks)
+            self._has_late = self._has_late or await self._has_late_mark()
+            self.warnings = [*distinct_warnings(workers), *[LATE_RECORDS] * self._has_late]
         if self.running is not None and self.has_thread and str(self.running.query.app.settings.get("num.stream.threads", 1)) != "1":
             self.warnings.append(ONE_THREAD)
         if self.running is not None and (topics := self.running.query.app.topology().table_topics()):
@@ -354,7 +360,17 @@ class QueryRunner(Runner):
             faults, counts = await self.view.faults({partition: values for local in of_workers for partition, values in local.items()})
             found += faults + [Finding(text, INCOMPLETE) for text in self._retyped_inputs()]
             missed = stored_warnings(self.deployment.query.plan.topics, counts)
-        return found + [Finding(text, INCOMPLETE) for text in (*self.unread_messages(), *missed)]
+        return found + [Finding(text, INCOMPLETE) for text in (*self.unread_messages(), *missed, *[LATE_RECORDS] * self._has_late)]
+
+    async def _has_late_mark(self) -> bool:
+        """Whether the query has dropped a late record on another server or in an earlier run."""
+        mark = failure_mark(self.deployment)
+        if mark is not None and has_windows(self.deployment.query.plan.root):
+            with suppress(ClientError, TimeoutError):
+                async with asyncio.timeout(_BUSY_S):
+                    offsets = (await self._services.cluster.admin.committed_offsets([mark.group])).single()
+                    return mark.is_in((offset.metadata or "" for offset in offsets.values()), LATE_MARK_NAME)
+        return False
 
     async def _read_missed_records(self, topics: list[str]) -> None:
         """The committed offsets also cover the tasks of other servers."""

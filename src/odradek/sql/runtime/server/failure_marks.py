@@ -14,14 +14,16 @@ from odradek.sql.runtime.server.state import Deployment
 from odradek.streams.runtime.positions.offset_metadata import decode_offset_metadata
 
 MARK_NAME: Final = "sql:failed"
+# The same mark under this name shows that a window or a join has dropped a late record.
+LATE_MARK_NAME: Final = "sql:late"
 
 
 class FailureMark(NamedTuple):
     group: str
     value: int
 
-    def is_in(self, offset_metadata: Iterable[str]) -> bool:
-        return any(decode_offset_metadata(text)[1].get(MARK_NAME) == self.value for text in offset_metadata)
+    def is_in(self, offset_metadata: Iterable[str], name: str = MARK_NAME) -> bool:
+        return any(decode_offset_metadata(text)[1].get(name) == self.value for text in offset_metadata)
 
 
 def failure_mark(deployment: Deployment) -> FailureMark | None:

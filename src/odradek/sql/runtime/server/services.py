@@ -99,6 +99,8 @@ class Services:
         self.source_identity: Callable[[DatabaseSource], Coroutine[Any, Any, str]]
         # Clients repeat the same properties with every request, and validating them costs more than a pull query.
         self.overridden = lru_cache(_OVERRIDES_CACHED)(lambda pairs: settings.with_overrides(dict(pairs)))
+        for_ksqldb = SqlSettings(settings.given, is_for_ksqldb=True)
+        self.overridden_for_ksqldb = lru_cache(_OVERRIDES_CACHED)(lambda pairs: for_ksqldb.with_overrides(dict(pairs)))
         self._on_change = on_change
         self.loop = asyncio.get_running_loop()
 

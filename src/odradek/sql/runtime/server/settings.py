@@ -159,8 +159,8 @@ ARITHMETIC = string(
 )
 DIALECT = string(
     DIALECT_SETTING,
-    "ksqldb",
-    "With `standard`, a query gives PostgreSQL's result or an error.",
+    "standard",
+    "With `standard`, a query gives PostgreSQL's result or an error. ksqlDB's REST clients and headless files default to `ksqldb`.",
     validator=OneOfAnyCase(("ksqldb", "standard")),
 )
 TIME_ZONE = string(TIME_ZONE_SETTING, "UTC", "The time zone of the standard dialect.")
@@ -259,8 +259,11 @@ _STREAMS_DEFAULTS: Final = {
     "session.timeout.ms": "10000",
     "heartbeat.interval.ms": "1000",
 }
+OFFSET_RESET: Final = "auto.offset.reset"
+GUARANTEE: Final = "processing.guarantee"
+EXACTLY_ONCE: Final = {GUARANTEE: "exactly_once_v2"}
 # These replace the server's values for a materialized view.
-VIEW_SETTINGS: Final = {"processing.guarantee": "exactly_once_v2"}
+VIEW_SETTINGS: Final = EXACTLY_ONCE
 _COMMIT_INTERVAL_MS: Final = "2000"
 _PRIVATE_KEY: Final = "key.pem"
 
@@ -269,9 +272,10 @@ _PRIVATE_KEY: Final = "key.pem"
 class SqlSettings:
     """Validated settings. `settings[PUSH_MAX]` is typed, and `streams` has the settings of Streams and the clients."""
 
-    def __init__(self, given: Mapping[str, object]) -> None:
-        """Raises SettingError."""
-        self.given = normalized(given)
+    def __init__(self, given: Mapping[str, object], *, is_for_ksqldb: bool = False) -> None:
+        """`is_for_ksqldb` selects the defaults of ksqlDB's REST clients and of headless files. Raises SettingError."""
+        self.is_for_ksqldb = is_for_ksqldb
+        self.given = ({DIALECT.name: "ksqldb"} if is_for_ksqldb else {}) | normalized(given)
         self.without_effect = sorted(name for name in self.given if _has_no_effect(name))
         self.registry = {name.removeprefix(_REGISTRY_PREFIX): text for name, text in self.given.items() if _is_registry_client(name)}
         self.functions = {name: text for name, text in self.given.items() if name.startswith(_FUNCTIONS_PREFIX)}
@@ -321,7 +325,15 @@ class SqlSettings:
 
     @property
     def starts_at_latest(self) -> bool:
+        """Whether a push query skips the existing records of a stream."""
         return self.streams["auto.offset.reset"] == "latest"
+
+    @property
+    def persistent_start(self) -> str | None:
+        """Where a new persistent query starts in its streams. None if neither the user nor ksqlDB's protocol determines it."""
+        if OFFSET_RESET in self.given:
+            return self.streams[OFFSET_RESET]
+        return "latest" if self.is_for_ksqldb and not self.dialect.is_standard else None
 
     @property
     def planning(self) -> dict[str, str]:
@@ -360,7 +372,7 @@ class SqlSettings:
             for name in changes:
                 if not is_overridable(name):
                     _explain_rejection(name)
-            settings = SqlSettings(self.given | changes)
+            settings = SqlSettings(self.given | changes, is_for_ksqldb=self.is_for_ksqldb)
             if int(changes.get("num.stream.threads", 1)) > _OVERRIDDEN_THREADS_MAX:
                 raise SettingError(f"num.stream.threads can be at most {_OVERRIDDEN_THREADS_MAX}")
             return settings

@@ -69,7 +69,9 @@ SINK_RECORD_VERSION: Final = 11
 ENCODING_RECORD_VERSION: Final = 12
 # The version of a decision about unreadable records. An older server could not parse the statement.
 SKIP_RECORD_VERSION: Final = 13
-LATEST_RECORD_VERSION: Final = SKIP_RECORD_VERSION
+# The version of a view or a persistent query that records a default. An older server would plan it with the former default.
+DEFAULTS_RECORD_VERSION: Final = 14
+LATEST_RECORD_VERSION: Final = DEFAULTS_RECORD_VERSION
 TERMINATE_CLUSTER: Final = "TERMINATE CLUSTER;"
 TERMINATE_CLUSTER_ID: Final = "cluster/TerminateCluster/terminate"
 _CONTROL_MESSAGES: Final = {

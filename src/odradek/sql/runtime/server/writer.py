@@ -16,20 +16,33 @@ from typing import TYPE_CHECKING, Final, TypeAlias, final
 
 import msgspec
 
+from odradek.base.errors import SettingError
 from odradek.client import ClientError, NewTopic
 from odradek.client.history.core.divergence import LogDiverged
-from odradek.sql.engines.streaming.environment import EXACT_PLAN, FOLLOWS_INPUT_TYPES, HAS_NEW_FORMAT, HAS_SKIPS, MOVES_VIEW, Environment
+from odradek.sql.engines.streaming.environment import (
+    EXACT_PLAN,
+    FOLLOWS_INPUT_TYPES,
+    HAS_NEW_FORMAT,
+    HAS_SKIPS,
+    HAS_STANDARD_ENCODING,
+    MOVES_VIEW,
+    QUERY_DEFAULTS,
+    VIEW_PLAN,
+    Environment,
+)
 from odradek.sql.errors import LimitExceeded, SqlError
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.catalog.sinks import TargetTables
 from odradek.sql.language.syntax.formatting import format_statement
 from odradek.sql.language.syntax.statements import (
     ControlQuery,
+    CreateAsSelect,
     CreateDatabaseSource,
     CreateIndex,
     CreateSink,
     CreateView,
     DropSink,
+    InsertSelect,
     Statement,
     TransferOwner,
 )
@@ -48,8 +61,12 @@ from odradek.sql.runtime.server.errors import Unavailable
 from odradek.sql.runtime.server.other_readers import blocking_readers, with_detached
 from odradek.sql.runtime.server.ownership import check_owner_acls, check_owners_kept, intended_owner, recorded_owner
 from odradek.sql.runtime.server.permissions import Permissions
+from odradek.sql.runtime.server.query_start import QueryStart
 from odradek.sql.runtime.server.settings import (
+    EXACTLY_ONCE,
+    GUARANTEE,
     INTERNAL_PREFIX,
+    OFFSET_RESET,
     PERSISTENT_MAX,
     QUERIES_FILE,
     READ_ONLY_TOPICS,
@@ -62,6 +79,7 @@ from odradek.sql.runtime.server.sink_cycles import check_no_new_cycle
 from odradek.sql.runtime.server.sink_warnings import sink_warnings
 from odradek.sql.runtime.server.state import (
     DATABASE_RECORD_VERSION,
+    DEFAULTS_RECORD_VERSION,
     ENCODING_RECORD_VERSION,
     EXACT_RECORD_VERSION,
     OWNED_RECORD_VERSION,
@@ -97,10 +115,8 @@ Interruptible: TypeAlias = Callable[[], AbstractAsyncContextManager[None]]
 TRIAL_NUMBERS: Final = 1 << 40
 _ATTEMPTS_MAX: Final = 20
 _BACKOFF_S: Final = 0.05
-AT_LEAST_ONCE_WARNING: Final = (
-    "The query runs at least once, so after a crash it can count or emit records twice. To prevent that, use a materialized view, or run "
-    "SET 'processing.guarantee' = 'exactly_once_v2'; before the statement. To accept it, set 'at_least_once'."
-)
+# Among the defaults of a headless server's query: it runs exactly once.
+RUNS_EXACTLY_ONCE: Final = "exactly-once"
 _DETACHED_NOTICE: Final = "Views or queries of other users read this. They now fail with the reason, until their owners recreate them."
 
 
@@ -170,7 +186,7 @@ def plan_change(state: State, change: Change, number: int, environment: Environm
         sequence=state.command_count,
         number=number,
         statement=text if change.statement is not None else TERMINATE_CLUSTER,
-        streams_properties={name: text for name, text in normalized(change.overrides).items() if not name.startswith("ksql.")},
+        streams_properties=_streams_properties(change, environment),
         original_properties=settings.planning,
         owner=owner,
         query_ids=[name for name, one in state.deployments.items() if caller.may_manage(one.record.owner)] if is_scoped else None,
@@ -221,6 +237,8 @@ def plan_change(state: State, change: Change, number: int, environment: Environm
                 version = ENCODING_RECORD_VERSION
             if HAS_SKIPS in outcome.command.facts:
                 version = SKIP_RECORD_VERSION
+            if QUERY_DEFAULTS in outcome.command.facts or HAS_STANDARD_ENCODING in outcome.command.facts.get(VIEW_PLAN, ()):
+                version = DEFAULTS_RECORD_VERSION
             record = msgspec.structs.replace(record, odradek_version=max(version, record.odradek_version), facts=outcome.command.facts)
             notices = grant_notices(before, outcome, owner, change.permissions)
             if not readers.is_empty:
@@ -233,6 +251,23 @@ def plan_change(state: State, change: Change, number: int, environment: Environm
     record = msgspec.json.decode(msgspec.json.encode(record), type=CommandRecord)
     replayed = replay(state, record, environment, settings.topic_prefix)
     return record, replayed if change.statement is None else replace(replayed, command=outcome.command)
+
+
+def _streams_properties(change: Change, environment: Environment) -> dict[str, str]:
+    """The session's settings, and the guarantee of a new query. A query that has recorded none runs at least once by default."""
+    properties = {name: text for name, text in normalized(change.overrides).items() if not name.startswith("ksql.")}
+    if not isinstance(change.statement, CreateAsSelect | InsertSelect) or GUARANTEE in change.settings.given:
+        return properties
+    if environment.query_defaults is not None and RUNS_EXACTLY_ONCE not in environment.query_defaults:
+        return properties
+    try:
+        producer = SqlSettings(change.settings.given | EXACTLY_ONCE).validated_streams.producer("sql", "sql")
+        if str(producer.get("acks", "all")).lower() not in ("all", "-1"):
+            raise SettingError(f"transactions need acks=all, not {producer['acks']}")
+    except SettingError as error:
+        hint = f"Remove that setting. Or, to accept duplicates after a crash, run SET '{GUARANTEE}' = 'at_least_once'; first."
+        raise SqlError(f"The query cannot run exactly once: {error}", hint=hint) from None
+    return properties | EXACTLY_ONCE
 
 
 def _has_new_encoding(statement: CreateView, view: Source) -> bool:
@@ -395,6 +430,10 @@ async def perform(services: Services, before: State, outcome: Outcome, change: C
     is_view = command.start is not None and command.start.kind in ("VIEW", "REPLACEMENT")
     if command.start and (command.start.kind == "VIEW" or MOVES_VIEW in command.facts) and command.created:
         await _check_view_topic(cluster, command.created.topic, outcome.state.deployments[command.start.id])
+    is_new_query = command.start is not None and command.start.id not in before.deployments
+    # A headless server runs its statements again at each start.
+    if command.start is not None and is_new_query and not services.settings[QUERIES_FILE]:
+        await QueryStart(cluster, change.permissions.formats, outcome.state.catalog).check(command.start, settings.persistent_start)
     await asyncio.to_thread(command.register_schemas, change.permissions.formats, dry_run=True)
     if (topic := command.create_topic) is not None:
         await cluster.create_topic(topic.name, NewTopic(topic.partitions, topic.replicas or -1, topic.settings))
@@ -415,13 +454,13 @@ async def perform(services: Services, before: State, outcome: Outcome, change: C
     if is_view:
         asks_for_latest = settings.starts_at_latest and "auto.offset.reset" in settings.given
         return warnings + ["A view reads its sources from the beginning, although auto.offset.reset is latest."] * asks_for_latest
-    if command.start is None:
-        return warnings
-    if command.start.id not in before.deployments and settings.starts_at_latest:
-        warnings += await _start_at_latest(services, outcome.state, outcome.state.deployments[command.start.id])
-    # A source table only stores the latest record of each key, which a repetition does not change.
-    if command.start.kind != "SOURCE_TABLE" and command.start.plan.has_state and "processing.guarantee" not in settings.given:
-        warnings.append(AT_LEAST_ONCE_WARNING)
+    if command.start is not None and is_new_query and settings.persistent_start == "latest":
+        skipped = await _start_at_latest(services, outcome.state, outcome.state.deployments[command.start.id])
+        if skipped and OFFSET_RESET not in settings.given:
+            warnings.append(
+                f"As in ksqlDB, the query skips the records that are already in {', '.join(skipped)}. "
+                "To include them, run SET 'auto.offset.reset' = 'earliest'; before the statement."
+            )
     return warnings
 
 
@@ -439,6 +478,10 @@ async def _check_view_topic(cluster: Cluster, topic: str, deployment: Deployment
         raise SqlError(f"The topic {topic} has cleanup.policy={policy}, so it would lose the view's rows.", hint=hint)
 
 
+async def has_started(cluster: Cluster, deployment: Deployment) -> bool:
+    return bool(await cluster.committed_offsets(deployment.application_id)) or await _has_run(cluster, deployment)
+
+
 async def _has_run(cluster: Cluster, deployment: Deployment) -> bool:
     """Unlike its offsets, a query's internal topics never expire."""
     return any(name.startswith(f"{deployment.application_id}-") for name in await cluster.topic_names())
@@ -454,12 +497,12 @@ def _format_warnings(sink: Source | None) -> list[str]:
 async def _start_at_latest(services: Services, state: State, deployment: Deployment) -> list[str]:
     """Commit the current ends of the source streams, so that "latest" means the time of the statement, whenever the query first runs.
 
-    Tables are always read from the start.
+    Tables are always read from the start. Returns the topics whose records are skipped.
     """
     cluster, sources = services.cluster, [state.catalog.sources[name] for name in deployment.query.sources]
     topics = {one.topic for one in sources if one.kind == "STREAM"} - {one.topic for one in sources if one.kind == "TABLE"}
     # A headless server runs its statements again at each start.
-    if not topics or await cluster.committed_offsets(deployment.application_id) or await _has_run(cluster, deployment):
+    if not topics or await has_started(cluster, deployment):
         return []
     partitions = await cluster.partitions(topics)
     starts, ends = await cluster.start_offsets(partitions), await cluster.end_offsets(partitions)
@@ -471,9 +514,4 @@ async def _start_at_latest(services: Services, state: State, deployment: Deploym
         for error in (await cluster.admin.commit_offsets(deployment.application_id, ends)).values():
             if error is not None:
                 raise error
-    if not skipped:
-        return []
-    return [
-        f"The query skips the records that are already in {', '.join(skipped)}. "
-        "To include them, run SET 'auto.offset.reset' = 'earliest'; before the statement."
-    ]
+    return skipped

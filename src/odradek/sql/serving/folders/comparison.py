@@ -18,12 +18,11 @@ from odradek.sql.runtime.ddl.commands import plan_command
 from odradek.sql.runtime.ddl.replacing import encoding_name
 from odradek.sql.runtime.ddl.view_commands import replanning_reason
 from odradek.sql.runtime.ddl.view_sources import ViewSources
-from odradek.sql.runtime.server.settings import SERVICE_ID, SqlSettings
+from odradek.sql.runtime.server.settings import EXACTLY_ONCE, OFFSET_RESET, SERVICE_ID, SqlSettings
 from odradek.sql.serving.folders.definitions import Definition, without_spelling
 from odradek.sql.serving.folders.trial import Trial
 
-DEFAULT_SETTINGS: Final = KSQLDB.settings | SqlSettings({}).planning
-OFFSET_RESET: Final = "auto.offset.reset"
+DEFAULT_SETTINGS: Final = KSQLDB.settings | SqlSettings({}).planning | EXACTLY_ONCE
 _TOPIC_PREFIX: Final = "ksql.output.topic.name.prefix"
 # These have no effect on a query that exists.
 _CREATION_SETTINGS: Final = (SERVICE_ID.name, OFFSET_RESET, _TOPIC_PREFIX, "ksql.persistence.default.")
@@ -65,11 +64,15 @@ def difference(wanted: Definition, existing: Definition, trial: Trial) -> str | 
         steps = catalog.queries[existing.query_id].plan.root.walk() if existing.query_id else ()
         has_new_input = any(step.source.schema != catalog.source(step.source.name).schema for step in steps if isinstance(step, Read))
     streams = {name: value for name, value in wanted.settings.items() if not name.startswith("ksql.")}
+    unstated = {} if isinstance(new, s.InsertSelect) else unstated_properties(new, catalog.sources[new.name], settings)
+    if "ENCODING" not in new.properties:
+        # A view keeps its encoding, whatever the default was when it was created.
+        unstated.pop("ENCODING", None)
     differs = {
-        **dict.fromkeys(() if isinstance(new, s.InsertSelect) else unstated_properties(new, catalog.sources[new.name], settings), True),
+        **dict.fromkeys(unstated, True),
         "query": queries[0] != queries[1],
         "properties": _properties(new) != _properties(old),
-        "settings": _lasting(settings.planning | streams) != _lasting(existing.settings),
+        "settings": _lasting(settings.dialect.settings | settings.planning | streams) != _lasting(existing.settings),
         "columns for *": has_new_input and any(isinstance(one, AllColumns) for one in nodes_of(new.query)),
     }
     part = next((part for part, is_different in differs.items() if is_different), None)
@@ -84,7 +87,8 @@ def unstated_properties(statement: s.CreateAsSelect | s.CreateView, sink: Source
     topic = given.get("KAFKA_TOPIC", settings.planning[_TOPIC_PREFIX] + statement.name)
     formats = {"KEY_FORMAT": sink.key_format.name, "VALUE_FORMAT": sink.value_format.name} if sink.view else {}
     found = {name: actual for name, actual in formats.items() if given.get("FORMAT", given.get(name, "JSON")).upper() != actual}
-    if sink.view and given.get("ENCODING", "KSQLDB").strip().upper() != encoding_name(sink):
+    default_encoding = "STANDARD" if settings.dialect.is_standard else "KSQLDB"
+    if sink.view and given.get("ENCODING", default_encoding).strip().upper() != encoding_name(sink):
         found["ENCODING"] = encoding_name(sink)
     return found if topic == sink.topic else found | {"KAFKA_TOPIC": sink.topic}
 

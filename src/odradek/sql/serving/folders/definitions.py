@@ -10,7 +10,7 @@ from typing import Final, NamedTuple, TypeAlias, TypeVar
 
 from odradek.sql.errors import LimitExceeded, SqlError
 from odradek.sql.language.catalog.references import map_references
-from odradek.sql.language.dialect import KSQLDB, Dialect
+from odradek.sql.language.dialect import DIALECT_SETTING, KSQLDB, Dialect
 from odradek.sql.language.syntax import statements as s
 from odradek.sql.language.syntax.cursor import MAX_NESTING
 from odradek.sql.language.syntax.formatting import format_properties, format_query, format_statement, quoted_if_needed
@@ -85,6 +85,25 @@ class Piece(NamedTuple):
     dialect: Dialect
     query_state: str | None = None
 
+    def parse_like(self, existing: Mapping[Key, Definition], types: Mapping[str, SqlType], server: SqlSettings) -> Definition:
+        """Like `parse`, but an existing definition keeps its dialect unless the file states one."""
+        if DIALECT_SETTING in self.settings:
+            return self.parse(types)
+        settings = self.settings | {DIALECT_SETTING: "ksqldb" if self.dialect.is_standard else "standard"}
+        failure = None
+        try:
+            other = self._replace(settings=settings, dialect=server.with_overrides(settings).dialect)
+            definition = other.parse(types)
+            if _has_dialect(existing.get(definition.key), definition, other.dialect):
+                return definition
+        except SqlError as error:
+            failure = error
+        definition = self.parse(types)
+        found = existing.get(definition.key)
+        if failure is not None and found is not None and _records_dialect(found) and not _has_dialect(found, definition, self.dialect):
+            raise failure
+        return definition
+
     def parse(self, types: Mapping[str, SqlType]) -> Definition:
         statement = parse_statement(self.text, types=types, dialect=self.dialect)
         if not isinstance(statement, Defining):
@@ -108,6 +127,19 @@ class Piece(NamedTuple):
         )
 
 
+def _records_dialect(existing: Definition) -> bool:
+    return isinstance(existing.statement, Relation | s.InsertSelect)
+
+
+def _has_dialect(existing: Definition | None, wanted: Definition, dialect: Dialect) -> bool:
+    """Whether `existing` was written in the dialect of `wanted`. A type does not record that, but a name can mean another type in each."""
+    if existing is None:
+        return False
+    if isinstance(existing.statement, s.CreateType):
+        return existing.statement == wanted.statement
+    return _records_dialect(existing) and Dialect.of(existing.settings).is_standard == dialect.is_standard
+
+
 class InvalidDefinition(SqlError):
     """A file must change."""
 
@@ -121,17 +153,19 @@ def located(error: SqlError, file: str, line: int) -> SqlError:
     return kind(f"{file}:{max(line, error.position.line) if error.position else line}: {error.message}", hint=error.hint)
 
 
-def read_files(files: Mapping[str, str], server: SqlSettings, types: Mapping[str, SqlType]) -> tuple[dict[Key, Definition], list[SqlError]]:
+def read_files(
+    files: Mapping[str, str], server: SqlSettings, types: Mapping[str, SqlType], existing: Mapping[Key, Definition]
+) -> tuple[dict[Key, Definition], list[SqlError]]:
     """Return the definitions and the invalid statements. `types` are the existing types that the files may use."""
     if sum(len(split_statements(text)) for text in files.values()) > STATEMENTS_MAX:
         raise LimitExceeded(f"A folder can have at most {STATEMENTS_MAX:,} SQL statements.", hint="Split it into several folders.")
     found: dict[Key, Definition] = {}
     errors: list[SqlError] = []
     pieces = [piece for name, text in files.items() for piece in _pieces(name, text, server, errors)]
-    types = _with_declared_types(types, pieces)
+    types = _with_declared_types(types, pieces, existing, server)
     for piece in pieces:
         try:
-            definition = piece.parse(types)
+            definition = piece.parse_like(existing, types, server)
             if (first := found.setdefault(definition.key, definition)) is not definition:
                 raise SqlError(f"{definition.name} is already defined at {first.file}:{first.line}.")
         except SqlError as error:
@@ -175,14 +209,16 @@ def _query_state(value: str | None) -> str | None:
     return value and value.lower()
 
 
-def _with_declared_types(existing: Mapping[str, SqlType], pieces: list[Piece]) -> dict[str, SqlType]:
+def _with_declared_types(
+    known: Mapping[str, SqlType], pieces: list[Piece], existing: Mapping[Key, Definition], server: SqlSettings
+) -> dict[str, SqlType]:
     """Each round resolves one more level of nested types."""
-    types, declarations = dict(existing), [piece for piece in pieces if _words(piece.text)[:2] == ["CREATE", "TYPE"]]
+    types, declarations = dict(known), [piece for piece in pieces if _words(piece.text)[:2] == ["CREATE", "TYPE"]]
     for _ in declarations[:MAX_NESTING]:
         before = dict(types)
         for piece in declarations:
             with suppress(SqlError):
-                if isinstance(statement := piece.parse(types).statement, s.CreateType):
+                if isinstance(statement := piece.parse_like(existing, types, server).statement, s.CreateType):
                     types[statement.name] = statement.type
         if types == before:
             break
@@ -206,14 +242,11 @@ def read_catalog(state: State, server: SqlSettings, only: str | None = None) -> 
         for name, one in chosen(catalog.types).items()
     ]
     found += [
-        Definition(source, KSQLDB.settings, owner=principal_of(state.database_owners[name]))
+        Definition(source, owner=principal_of(state.database_owners[name]))
         for name, database in chosen(catalog.databases).items()
         if isinstance(source := parse_statement(database.statement), s.CreateDatabaseSource)
     ]
-    found += [
-        Definition(sink.definition, KSQLDB.settings, owner=principal_of(state.sink_owners[name]))
-        for name, sink in chosen(catalog.sinks).items()
-    ]
+    found += [Definition(sink.definition, owner=principal_of(state.sink_owners[name])) for name, sink in chosen(catalog.sinks).items()]
     writers = {query.sink: query for query in catalog.queries.values() if query.kind != "INSERT"}
     sources = [name for name, one in chosen(catalog.sources).items() if one.statement and name != server[LOG_STREAM]]
     for name in (*sources, *chosen(catalog.plain_views)):

@@ -18,7 +18,7 @@ from odradek.sql.language.syntax.tokens import StatementText
 from odradek.sql.language.types.schema import Column
 from odradek.sql.language.types.sql_types import INTEGER, STRING
 from odradek.sql.runtime.ddl.view_query import view_plan_of
-from odradek.sql.runtime.server.settings import OWNER, SERVICE_ID, SqlSettings
+from odradek.sql.runtime.server.settings import EXACTLY_ONCE, GUARANTEE, OWNER, SERVICE_ID, SqlSettings
 from odradek.sql.serving.folders.comparison import DEFAULT_SETTINGS, TOPIC_PROPERTIES, difference, unstated_properties
 from odradek.sql.serving.folders.connectors import connector_notes
 from odradek.sql.serving.folders.definitions import QUERY_STATE, Defining, Definition, Key, Piece, read_catalog, text_of
@@ -103,7 +103,8 @@ def _sampling_notes(trial: Trial, exported: set[str]) -> Iterator[str]:
 
 
 def _file(existing: Definition, trial: Trial) -> str:
-    server = KSQLDB.settings | trial.services.settings.planning
+    given = trial.services.settings.given
+    server = KSQLDB.settings | trial.services.settings.planning | {GUARANTEE: given.get(GUARANTEE, EXACTLY_ONCE[GUARANTEE])}
     overrides = {
         name: value
         for name, value in existing.settings.items()

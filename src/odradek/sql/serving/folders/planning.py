@@ -25,9 +25,9 @@ from odradek.sql.runtime.ddl.topics import topic_to_create
 from odradek.sql.runtime.ddl.view_query import view_plan_of
 from odradek.sql.runtime.server.errors import Forbidden, Unavailable
 from odradek.sql.runtime.server.ownership import OwnerLacksAcl
-from odradek.sql.runtime.server.settings import OWNER
+from odradek.sql.runtime.server.settings import OFFSET_RESET, OWNER
 from odradek.sql.runtime.server.state import transition
-from odradek.sql.serving.folders.comparison import OFFSET_RESET, difference
+from odradek.sql.serving.folders.comparison import difference
 from odradek.sql.serving.folders.connectors import connector_owner
 from odradek.sql.serving.folders.database_sources import note_deletion, plan_source
 from odradek.sql.serving.folders.definitions import (
@@ -67,7 +67,7 @@ class _Planner:
         self._future_names: set[str] = set()
         self._existing = read_catalog(trial.visible, self._server)
         types = {name: one for name, one in trial.visible.catalog.types.items() if not (self._folder.prune and self._has_prefix(name))}
-        self._wanted, self._errors = read_files(self._folder.files, self._server, types)
+        self._wanted, self._errors = read_files(self._folder.files, self._server, types, self._existing)
         self._queries = {
             existing.query_id: self._wanted[key].query_state
             for key, existing in self._existing.items()
@@ -425,8 +425,9 @@ class _Planner:
             step.costs.append("applies to new records only; earlier results are not recomputed")
             return
         self._check_sink(query, step)
+        trial.check_start(query, step.settings)
         if count := trial.record_count(query.plan.topics):
-            skips = query.kind in ("CREATE_AS", "INSERT") and trial.settings(step.settings).starts_at_latest
+            skips = query.kind in ("CREATE_AS", "INSERT") and trial.settings(step.settings).persistent_start == "latest"
             step.costs.append(f"{'may skip' if skips else 'backfills from'} up to {count:,} records of {', '.join(query.plan.topics)}")
         if query.kind == "REPLACEMENT" and not self._can_recompute(query):
             step.costs.append("loses the results of the records that its sources no longer have")

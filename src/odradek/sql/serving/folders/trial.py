@@ -17,6 +17,7 @@ from odradek.serde.registered_schema import RegisteredSchema, Schema
 from odradek.sql.engines.streaming.environment import Environment, TopicHistory, TopicInfo
 from odradek.sql.errors import SqlError
 from odradek.sql.language.binder.names import matching
+from odradek.sql.language.catalog.catalog import PersistentQuery
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.catalog.sinks import TargetTables
 from odradek.sql.language.formats.codecs import Formats
@@ -29,6 +30,7 @@ from odradek.sql.language.types.sql_types import HEADERS_TYPE
 from odradek.sql.runtime.ddl.command import Command
 from odradek.sql.runtime.server.cluster import as_sql_errors
 from odradek.sql.runtime.server.permissions import Permissions
+from odradek.sql.runtime.server.query_start import QueryStart
 from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.settings import INTERNAL_PREFIX, SqlSettings
 from odradek.sql.runtime.server.state import State
@@ -208,6 +210,11 @@ class Trial:
                 self.topics[name] = None
                 self._schemas.update(dict.fromkeys(subjects))
         return command
+
+    def check_start(self, query: PersistentQuery, overrides: Mapping[str, str]) -> None:
+        """Raises SqlError if the start of a new query needs a decision."""
+        start = QueryStart(self.services.cluster, self._formats, self.state.catalog, self.is_real)
+        self.wait(start.check(query, self.settings(overrides).persistent_start))
 
     def reader_costs(self) -> list[str]:
         """What the last statement does to other users. The names of their definitions stay hidden."""

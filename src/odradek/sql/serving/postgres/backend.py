@@ -60,7 +60,7 @@ from odradek.sql.serving.postgres.parameter_uses import (
 from odradek.sql.serving.postgres.portal import Portal, Prepared
 from odradek.sql.serving.postgres.prepare_statements import Execute, Prepare
 from odradek.sql.serving.postgres.search_path import SearchPath, collation_of, source_named
-from odradek.sql.serving.postgres.settings import REPORTED, STANDARD_DATABASE, Settings
+from odradek.sql.serving.postgres.settings import KSQLDB_DATABASE, REPORTED, STANDARD_DATABASE, Settings
 from odradek.sql.serving.postgres.source_views import SourceViews
 from odradek.sql.serving.postgres.system_catalog.catalog import query_catalog
 from odradek.sql.serving.postgres.system_catalog.catalog_activity import process_id_oids
@@ -143,10 +143,10 @@ class Backend:
 
     async def apply_startup(self, parameters: dict[str, str]) -> None:
         """Apply the startup message. Its parameters take precedence over what the database's name implies."""
-        is_standard = self._identity.database.lower() == STANDARD_DATABASE
-        source = None if is_standard else source_named(self._session, self._identity.database)
+        database = self._identity.database.lower()
+        source = None if database == STANDARD_DATABASE else source_named(self._session, self._identity.database)
         if source is None:
-            self.settings.start(parameters, is_standard=is_standard)
+            self.settings.start(parameters, database if database in (STANDARD_DATABASE, KSQLDB_DATABASE) else None)
             return
         self._home = HomeSource(self._session, source)
         self._source_views = SourceViews(self._session, self._home)

@@ -26,7 +26,9 @@ from odradek.sql.serving.sessions.session import EngineSession
 
 # The release whose catalog and protocol the server imitates. Clients choose their catalog queries by it.
 SERVER_VERSION: Final = "15.0"
+# These database names select the dialect of the same name. Any other has the server's default.
 STANDARD_DATABASE: Final = "standard"
+KSQLDB_DATABASE: Final = "ksqldb"
 
 # The settings that the server announces, with PostgreSQL's spelling.
 REPORTED: Final = (
@@ -99,10 +101,10 @@ class Settings:
         self._overridden: dict[str, str | None] = {}
         self._initial = self.saved()
 
-    def start(self, parameters: dict[str, str], *, is_standard: bool) -> None:
-        """Apply the startup message. RESET returns to its values."""
-        if is_standard and not self.dialect.is_standard:
-            self.set(DIALECT_SETTING, "standard")
+    def start(self, parameters: dict[str, str], dialect_name: str | None) -> None:
+        """Apply the startup message, with this dialect instead of the server's as the default. RESET returns to its values."""
+        if dialect_name not in (None, self.dialect.settings[DIALECT_SETTING]):
+            self.set(DIALECT_SETTING, dialect_name)
         for name in sorted(parameters, key=lambda name: name != DIALECT_SETTING):
             self.set(name, parameters[name])
         self._initial = self.saved()
@@ -110,13 +112,13 @@ class Settings:
     def start_in_source(self, parameters: dict[str, str], zone: str | None, collation: str) -> None:
         """Like `start`, with the standard dialect, and the time zone and collation of a source's database, as defaults."""
         self._is_in_source = True
-        self.start(({DEFAULT_COLLATION_SETTING: collation} if collation else {}) | parameters, is_standard=True)
+        self.start(({DEFAULT_COLLATION_SETTING: collation} if collation else {}) | parameters, "standard")
         if not self.dialect.is_standard or any(name.lower() in ("timezone", TIME_ZONE_SETTING) for name in parameters):
             return
         # MySQL's offsets are east of Greenwich, unlike those in PostgreSQL's names.
         is_offset = zone is not None and re.fullmatch(r"[+-]\d\d:\d\d", zone)
         try:
-            self.start({"timezone": f"interval {zone}" if is_offset else zone or ""}, is_standard=True)
+            self.start({"timezone": f"interval {zone}" if is_offset else zone or ""}, "standard")
         except PostgresError:
             problem = f'the time zone "{zone}" of this source is ambiguous' if zone else "this source has not reported its time zone yet"
             raise PostgresError(INVALID_VALUE, problem, hint="Choose one, as in options='-c TimeZone=Europe/Berlin'.") from None

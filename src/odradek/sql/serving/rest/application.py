@@ -161,7 +161,8 @@ class Application:
         return await handler(exchange)
 
     async def _session(self, exchange: Exchange, request: _Request) -> EngineSession:
-        session, services = self._engine.session(exchange.caller), self._engine.services
+        session = self._engine.session(exchange.caller, is_for_ksqldb=OWN_CLIENT_HEADER not in exchange.headers)
+        services = self._engine.services
         if services.state.is_terminated:
             raise refusal(50304, "The server is shut down")
         given = (request.streams_properties or {}) | (request.properties or {})

@@ -37,7 +37,7 @@ async def insert_stream(engine: Engine, exchange: Exchange) -> None:
     arguments = decoded(first, _Arguments)
     target = arguments.target
     name = target[1:-1] if len(target) > 1 and target[0] == target[-1] and target[0] in '`"' else target.upper()
-    session = engine.session(exchange.caller)
+    session = engine.session(exchange.caller, is_for_ksqldb=True)
     session.properties = normalized(arguments.properties)
     session.check_insert(name)
     try:
@@ -45,7 +45,7 @@ async def insert_stream(engine: Engine, exchange: Exchange) -> None:
     except SqlError as error:
         session.permissions.note_hidden(InsertValues(name, (), ()), error)
         raise
-    to_record = await asyncio.to_thread(_encoder, source, session.permissions.environment(engine.settings))
+    to_record = await asyncio.to_thread(_encoder, source, session.permissions.environment(engine.services.overridden_for_ksqldb(())))
     await exchange.start(media_type)
     count = 0
 

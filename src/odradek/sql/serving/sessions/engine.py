@@ -30,12 +30,13 @@ from odradek.sql.engines.adhoc.column_cache import EXPIRY_INTERVAL_S
 from odradek.sql.engines.columnar.block_files import FileBudget
 from odradek.sql.engines.columnar.index_upkeep import IndexBuilder
 from odradek.sql.engines.duck.jobs import close_spare_workers
+from odradek.sql.engines.streaming.environment import Environment
 from odradek.sql.engines.temporary_folders import remove_abandoned_folders
 from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.databases import DatabaseSource
 from odradek.sql.language.dialect import Dialect
 from odradek.sql.language.syntax.parser import parse, parse_statement
-from odradek.sql.language.syntax.statements import ControlQuery, Define, DropSource, SetProperty
+from odradek.sql.language.syntax.statements import ControlQuery, CreateAsSelect, Define, DropSource, InsertSelect, SetProperty
 from odradek.sql.runtime.databases.source_catalogs import SourceCatalogs
 from odradek.sql.runtime.ddl.commands import COMMAND_STATEMENTS
 from odradek.sql.runtime.followed.source_follower import EngineParts
@@ -59,7 +60,7 @@ from odradek.sql.runtime.server.settings import (
 )
 from odradek.sql.runtime.server.state import Outcome
 from odradek.sql.runtime.server.view_descriptions import REFRESH_S, refresh_descriptions
-from odradek.sql.runtime.server.writer import Change, Writer, perform, plan_change
+from odradek.sql.runtime.server.writer import RUNS_EXACTLY_ONCE, Change, Writer, has_started, perform, plan_change
 from odradek.sql.serving.reads.client_queries import ClientQueries
 from odradek.sql.serving.reads.tables import Tables
 from odradek.sql.serving.sessions.session import EngineSession, Parts
@@ -189,9 +190,9 @@ class Engine:
         circuits.keeps_files = is_server or bool(settings.validated_streams[STATE_DIR])
         return services.followers.running(parts, keeps_files=circuits.keeps_files)
 
-    def session(self, caller: Caller | None = None, *, shows_tombstones: bool = True) -> EngineSession:
+    def session(self, caller: Caller | None = None, *, shows_tombstones: bool = True, is_for_ksqldb: bool = False) -> EngineSession:
         """Without `caller`, the session has the engine's own permissions, and is not audited."""
-        return EngineSession(self.parts, caller or Access().owner(None), shows_tombstones=shows_tombstones)
+        return EngineSession(self.parts, caller or Access().owner(None), shows_tombstones=shows_tombstones, is_for_ksqldb=is_for_ksqldb)
 
     def _on_change(self) -> None:
         self.queries.reconcile()
@@ -261,11 +262,11 @@ class Engine:
     async def _create_log_stream(self) -> None:
         processing_log = self.services.processing_log
         if self.settings[LOG_CREATES_STREAM] and processing_log.exists:
-            await self.session().execute(parse_statement(processing_log.stream_statement))
+            await self.session(is_for_ksqldb=True).execute(parse_statement(processing_log.stream_statement))
 
     async def _run_file(self, path: Path) -> None:
         """Headless mode. The file takes the place of the command topic, and queries are numbered in its order."""
-        services, session, text = self.services, self.session(), ""
+        services, session, text = self.services, self.session(is_for_ksqldb=True), ""
         # A view keeps its plan while the file is unchanged up to its statement.
         digest = hashlib.sha256()
         try:
@@ -290,7 +291,7 @@ class Engine:
                 view_plan = services.plans.plan(digest.hexdigest())
                 environment = replace(environment, view_plan=view_plan, has_views_without_plans=services.plans.lacks_plans)
                 with as_sql_errors():
-                    _, outcome = await asyncio.to_thread(plan_change, state, change, len(state.deployments), environment)
+                    outcome = await self._plan_headless(change, environment)
                     if outcome.state.replacements:
                         raise SqlError("A queries file can define a materialized view only once.", statement.position)
                     await perform(services, state, outcome, change)
@@ -302,6 +303,28 @@ class Engine:
             ) from error
         if not services.state.deployments:
             raise StartRefused(f"the queries file {path} has no persistent query")
+
+    async def _plan_headless(self, change: Change, environment: Environment) -> Outcome:
+        """A query keeps the defaults with which it first ran."""
+        services, state = self.services, self.services.state
+
+        async def plan(query_defaults: list[str] | None) -> Outcome:
+            chosen = replace(environment, query_defaults=query_defaults)
+            _, planned = await asyncio.to_thread(plan_change, state, change, len(state.deployments), chosen)
+            return planned
+
+        if not isinstance(change.statement, CreateAsSelect | InsertSelect):
+            return await plan(None)
+        outcome = await plan([])
+        if outcome.query_id is None:
+            return outcome
+        deployment = outcome.state.deployments[outcome.query_id]
+        if outcome.query_id in state.deployments or await has_started(services.cluster, deployment):
+            return await plan(services.plans.query_defaults(deployment.application_id))
+        outcome = await plan(None)
+        defaults = outcome.state.deployments[deployment.query.id].query.defaults
+        await services.plans.save_query_defaults(deployment.application_id, sorted({*defaults, RUNS_EXACTLY_ONCE}))
+        return outcome
 
     async def _on_written(self, outcome: Outcome) -> None:
         """A topic is deleted only after its queries have stopped, because their producers could create it again."""

@@ -136,8 +136,10 @@ class StatementFailed(SqlError):
 class EngineSession:
     """The methods raise SqlError. `on_progress` receives status lines of long ad hoc queries."""
 
-    def __init__(self, parts: Parts, caller: Caller, *, shows_tombstones: bool = True) -> None:
+    def __init__(self, parts: Parts, caller: Caller, *, shows_tombstones: bool = True, is_for_ksqldb: bool = False) -> None:
+        """`is_for_ksqldb` selects the defaults of ksqlDB's REST clients and of headless files."""
         self.shows_tombstones = shows_tombstones
+        self._is_for_ksqldb = is_for_ksqldb
         # Whether a query waits for the backfill of its views, as it always does in the standard dialect.
         self.needs_complete_views = False
         self.variables: dict[str, str] = {}
@@ -172,7 +174,8 @@ class EngineSession:
             check_position(position, self._services.settings)
             properties = {name: value for name, value in properties.items() if name != OWN_WRITES_POSITION.name}
             properties[OWN_WRITES.name] = "true"
-        return self._services.overridden(tuple(properties.items()))
+        overridden = self._services.overridden_for_ksqldb if self._is_for_ksqldb else self._services.overridden
+        return overridden(tuple(properties.items()))
 
     def parse(self, text: str | StatementText, state: State | None = None) -> s.Statement:
         piece = StatementText(text) if isinstance(text, str) else text
@@ -548,7 +551,7 @@ class EngineSession:
 
         Planning ends at the first statement that depends on what only a real run creates: a registered schema or a connector's topic.
         """
-        trial = EngineSession(self._parts, self.permissions.caller)
+        trial = EngineSession(self._parts, self.permissions.caller, is_for_ksqldb=self._is_for_ksqldb)
         trial.variables, trial.properties = dict(self.variables), dict(self.properties)
         permissions, state, is_planning = self.permissions, self._services.state, True
         created: dict[str, TopicInfo | None] = {}

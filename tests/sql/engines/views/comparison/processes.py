@@ -30,7 +30,7 @@ def run(case, counts):
             return stack.enter_context(ServerProcess(kafka.bootstrap, Path(directory, str(name))))
 
         def for_each_view(server, action):
-            with connect(server.url) as sql:
+            with connect(server.url, dialect="ksqldb") as sql:
                 for view in (one for one in case.views if not isinstance(results.get(one.name), Exception)):
                     try:
                         results[view.name] = action(sql, view)
@@ -41,7 +41,7 @@ def run(case, counts):
             kafka.create_topic(source.name, partitions=source.partitions)
         write(case.changes[:third])
         servers = [start(number) for number in range(1 + case.seed % 3)]
-        with connect(servers[0].url) as sql:
+        with connect(servers[0].url, dialect="ksqldb") as sql:
             sql.execute(";".join(one.declaration for one in case.sources.values() if one.kind != "TOPIC"))
         stop_s = int(time.time()) + 10
         case = clocks.stopping_at(case, stop_s * 1_000)

@@ -40,7 +40,7 @@ def run(case, counts):
 
         def start(name):
             server = stack.enter_context(ServerProcess(kafka.bootstrap, Path(directory, str(name))))
-            return name, server, stack.enter_context(connect(server.url))
+            return name, server, stack.enter_context(connect(server.url, dialect="ksqldb"))
 
         def states():
             return [row[2] for row in servers[0][2].execute("SHOW VIEWS") if row[2].startswith("REPLACEMENT")]

@@ -47,7 +47,7 @@ class Platform:
         return topics.keys() >= {self.database.topic(database, table) for table in tables}
 
     def execute(self, statement, server=0):
-        with odradek.sql.connect(self.servers[server].url) as sql:
+        with odradek.sql.connect(self.servers[server].url, dialect="ksqldb") as sql:
             found = sql.execute(statement)
             return list(found), found.warnings
 

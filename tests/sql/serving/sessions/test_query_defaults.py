@@ -1,0 +1,288 @@
+"""Without any setting, a new persistent query gives the result of its SELECT, or its statement fails and names the choices."""
+
+import json
+import random
+import time
+from bisect import bisect_right
+from collections import Counter, defaultdict
+
+import httpx
+import pytest
+from confluent_kafka import Producer
+
+from odradek.sql import SqlError, connect
+from odradek.sql.engines.streaming import ordered_join
+from tests.sampling import random_seed
+from tests.support.polling import eventually, wait_until
+from tests.support.sql_server import DEFAULTS, ServerProcess, sql_server
+
+DAY_MS = 86_400_000
+KSQLDB = "SET 'ksql.dialect' = 'ksqldb'"
+PARTITIONERS = ("murmur2", "consistent", "fnv1a")
+SUMS = "(SELECT id, SUM(n) AS n FROM b GROUP BY id) c"
+PRICED = "CREATE STREAM priced AS SELECT o.id AS id, o.n AS n, p.n AS price FROM orders o LEFT JOIN prices p ON o.id = p.id"
+
+
+@pytest.fixture
+def server(broker, service, tmp_path):
+    with sql_server(broker.bootstrap, tmp_path, service | DEFAULTS) as running:
+        yield running
+
+
+@pytest.fixture
+def sql(server):
+    with connect(server.url) as connection:
+        yield connection
+
+
+def produce(broker, topic, records, partitioner="consistent"):
+    """Each record is a key, the number `n` or None for a tombstone, and a timestamp."""
+    producer = Producer({"bootstrap.servers": broker.bootstrap, "partitioner": partitioner, "enable.idempotence": True})
+    for key, number, timestamp in records:
+        producer.produce(topic, None if number is None else json.dumps({"n": number}), key=key, timestamp=timestamp)
+    assert producer.flush(60) == 0
+
+
+def definition(kind, name, topic, properties=""):
+    key = "KEY" if kind == "STREAM" else "PRIMARY KEY"
+    return f"{kind} {name} (id STRING {key}, n BIGINT) WITH (KAFKA_TOPIC='{topic}', VALUE_FORMAT='JSON'{properties})"
+
+
+def declare(broker, sql, kind, name, records=(), *, partitions=3, properties="", partitioner="consistent"):
+    topic = broker.create_topic(partitions=partitions, settings={"retention.ms": -1})
+    produce(broker, topic, records, partitioner)
+    sql.execute(f"CREATE {definition(kind, name, topic, properties)}")
+    return topic
+
+
+def rows(sql, query):
+    return sorted(map(tuple, sql.execute(query)), key=repr)
+
+
+def test_new_stream_has_the_existing_records(broker, sql):
+    declare(broker, sql, "STREAM", "orders", [("a", 1, 1), ("b", 2, 2)])
+
+    assert sql.execute("CREATE STREAM copied AS SELECT * FROM orders").warnings == []
+    assert rows(sql, "SELECT * FROM copied") == [("a", 1), ("b", 2)]
+
+
+def test_rest_client_of_ksqldb_starts_at_the_end(broker, server, sql):
+    topic = declare(broker, sql, "STREAM", "orders", [("a", 1, 1)])
+    (entity,) = httpx.post(f"{server.url}/ksql", json={"ksql": "CREATE STREAM copied AS SELECT * FROM orders;"}, timeout=60).json()
+    produce(broker, topic, [("a", 2, 2)])
+
+    assert "skips the records" in entity["warnings"][0]["message"]
+    eventually(lambda: rows(sql, "SELECT * FROM copied"), [("a", 2)])
+
+
+@pytest.mark.parametrize(("start", "expected"), [("earliest", [("a", 1), ("a", 2)]), ("latest", [("a", 2)])])
+def test_insert_of_existing_records_must_state_its_start(broker, sql, start, expected):
+    topic = declare(broker, sql, "STREAM", "orders", [("a", 1, 1)])
+    declare(broker, sql, "STREAM", "unused")
+    declare(broker, sql, "STREAM", "merged")
+    sql.execute("INSERT INTO merged SELECT * FROM unused")
+
+    with pytest.raises(SqlError, match=r"must state where it starts. The stream orders .* in merged"):
+        sql.execute("INSERT INTO merged SELECT * FROM orders")
+    sql.execute(f"SET 'auto.offset.reset' = '{start}'; INSERT INTO merged SELECT * FROM orders")
+    produce(broker, topic, [("a", 2, 2)])
+
+    eventually(lambda: rows(sql, "SELECT * FROM merged"), expected)
+
+
+def test_recreated_stream_does_not_repeat_the_records_in_its_topic(broker, sql):
+    declare(broker, sql, "STREAM", "orders", [("a", 1, 1)])
+    sql.execute("CREATE STREAM copied AS SELECT * FROM orders")
+    eventually(lambda: rows(sql, "SELECT * FROM copied"), [("a", 1)])
+    sql.execute("DROP STREAM copied")
+
+    with pytest.raises(SqlError, match="must state where it starts"):
+        sql.execute("CREATE STREAM copied AS SELECT * FROM orders")
+
+
+def test_setting_that_transactions_cannot_have_names_the_other_guarantee(broker, sql):
+    declare(broker, sql, "STREAM", "orders")
+    sql.execute("SET 'acks' = '1'")
+
+    with pytest.raises(SqlError, match=r"(?s)cannot run exactly once.*at_least_once"):
+        sql.execute("CREATE STREAM copied AS SELECT * FROM orders")
+    sql.execute("SET 'processing.guarantee' = 'at_least_once'; CREATE STREAM copied AS SELECT * FROM orders")
+
+
+def test_daily_window_takes_a_late_record_and_keeps_earlier_days(broker, sql):
+    times = [10 * DAY_MS - 5_000, 10 * DAY_MS + 1, 10 * DAY_MS - 1, 15 * DAY_MS]
+    declare(broker, sql, "STREAM", "sales", [("a", 1, timestamp) for timestamp in times], partitions=1)
+    sql.execute(f"{KSQLDB}; CREATE TABLE daily AS SELECT id, COUNT(*) AS sales FROM sales WINDOW TUMBLING (SIZE 1 DAY) GROUP BY id")
+
+    result = sql.execute("SELECT WINDOWSTART, sales FROM daily WHERE id = 'a'")
+    assert (list(result), result.warnings) == ([(9 * DAY_MS, 2), (10 * DAY_MS, 1), (15 * DAY_MS, 1)], [])
+
+
+def test_final_results_need_a_grace_period(broker, sql):
+    declare(broker, sql, "STREAM", "sales")
+    statement = "CREATE TABLE daily AS SELECT id, COUNT(*) AS sales FROM sales WINDOW TUMBLING (SIZE 1 DAY{}) GROUP BY id EMIT FINAL"
+    sql.execute(KSQLDB)
+
+    with pytest.raises(SqlError, match="EMIT FINAL needs a GRACE PERIOD"):
+        sql.execute(statement.format(""))
+    sql.execute(statement.format(", GRACE PERIOD 0 SECONDS"))
+
+
+def test_dropped_late_record_fails_a_standard_read_also_after_a_restart(broker, service, tmp_path):
+    window = "WINDOW TUMBLING (SIZE 1 SECOND, GRACE PERIOD 1 SECOND)"
+    with sql_server(broker.bootstrap, tmp_path, service | DEFAULTS) as server, connect(server.url, dialect="ksqldb") as sql:
+        declare(broker, sql, "STREAM", "sales", [("a", 1, 9_000), ("a", 1, 1_000)], partitions=1)
+        sql.execute(f"CREATE TABLE counted AS SELECT id, COUNT(*) AS sales FROM sales {window} GROUP BY id")
+        assert rows(sql, "SELECT sales FROM counted") == [(1,)]
+
+    with sql_server(broker.bootstrap, tmp_path, service | DEFAULTS) as server, connect(server.url) as sql:
+        wait_until(lambda: sql.execute("DESCRIBE counted").warnings)
+        with pytest.raises(SqlError, match="their window had closed"):
+            rows(sql, "SELECT sales FROM counted")
+        sql.execute("SET 'ksql.query.allow.incomplete' = 'true'")
+        assert rows(sql, "SELECT sales FROM counted") == [(1,)]
+
+
+@pytest.mark.parametrize(("preload", "first_price"), [("TRUE", 7), ("FALSE", None)])
+def test_stream_that_starts_before_its_table_needs_preload(broker, sql, preload, first_price):
+    declare(broker, sql, "STREAM", "orders", [("a", 1, 1_000), ("a", 2, 3_000)])
+    topic = declare(broker, sql, "TABLE", "prices", [("a", 7, 2_000)], partitioner="fnv1a")
+    sql.execute(KSQLDB)
+
+    with pytest.raises(SqlError, match=r"(?s)The stream orders starts before the table prices.*PRELOAD = TRUE.*PRELOAD = FALSE"):
+        sql.execute(PRICED)
+    sql.execute(f"CREATE OR REPLACE {definition('TABLE', 'prices', topic, f', PRELOAD = {preload}')}; {PRICED}")
+
+    assert rows(sql, "SELECT n, price FROM priced") == [(1, first_price), (2, 7)]
+
+
+def test_start_of_a_stream_follows_its_timestamp_column_and_its_inputs(broker, sql):
+    declare(broker, sql, "STREAM", "raw", [("a", 1_000, 9_000)], properties=", TIMESTAMP='n'")
+    declare(broker, sql, "TABLE", "prices", [("a", 7, 2_000)])
+    sql.execute(f"{KSQLDB}; CREATE STREAM orders AS SELECT * FROM raw")
+
+    with pytest.raises(SqlError, match="starts before the table"):
+        sql.execute(PRICED)
+
+
+@pytest.mark.parametrize(("partitions", "properties", "count"), [(3, "", 2), (1, "", 0), (3, ", PARTITIONER='crc32'", 0)])
+def test_join_repartitions_only_inputs_with_an_unknown_partitioner(broker, sql, partitions, properties, count):
+    keys = [f"k{number}" for number in range(20)]
+    declare(broker, sql, "TABLE", "prices", [(key, 7, 1) for key in keys], partitions=partitions, properties=properties)
+    declare(broker, sql, "STREAM", "orders", [(key, 1, 2) for key in keys], partitions=partitions, properties=properties)
+    query_id = sql.execute(f"{KSQLDB}; {PRICED}").entity["commandStatus"]["queryId"]
+
+    assert rows(sql, "SELECT price FROM priced") == [(7,)] * 20
+    assert sql.execute(f"EXPLAIN {query_id}").entity["queryDescription"]["executionPlan"].count("[ REKEY ]") == count
+
+
+@pytest.mark.parametrize(
+    ("left", "right", "statement"),
+    [
+        ("STREAM", "STREAM", "STREAM joined AS SELECT a.id, b.n AS n FROM a JOIN b WITHIN 1 HOUR ON a.id = b.id"),
+        ("TABLE", "TABLE", "TABLE joined AS SELECT a.id, b.n AS n FROM a JOIN b ON a.id = b.id"),
+        ("TABLE", "TABLE", "TABLE joined AS SELECT a.id, b.n AS n FROM a JOIN b ON 'k' + CAST(a.n AS STRING) = b.id"),
+        ("STREAM", "TABLE", "STREAM joined AS SELECT b.id, b.n AS n FROM a JOIN b ON 'k' + CAST(a.n AS STRING) = b.id"),
+        ("TABLE", "STREAM", f"TABLE joined AS SELECT a.id, c.n AS n FROM a JOIN {SUMS} ON a.id = c.id"),
+        ("STREAM", "STREAM", f"STREAM joined AS SELECT a.id, c.n AS n FROM a JOIN {SUMS} ON a.id = c.id"),
+    ],
+)
+def test_each_kind_of_join_matches_the_keys_of_other_partitioners(broker, sql, left, right, statement):
+    declare(broker, sql, right, "b", [(f"k{number}", number, 1) for number in range(20)], partitioner="fnv1a")
+    declare(broker, sql, left, "a", [(f"k{number}", number, 2) for number in range(20)], partitioner="consistent")
+    sql.execute(f"{KSQLDB}; CREATE {statement}")
+
+    eventually(lambda: sorted(number for (number,) in sql.execute("SELECT n FROM joined")), list(range(20)))
+
+
+def test_several_joins_combine_declared_and_unknown_partitioners(broker, sql):
+    keys = [f"k{number}" for number in range(20)]
+    declare(broker, sql, "TABLE", "a", [(key, 1, 1) for key in keys], partitioner="fnv1a")
+    declare(broker, sql, "TABLE", "b", [(key, 2, 1) for key in keys], properties=", PARTITIONER='crc32'")
+    declare(broker, sql, "STREAM", "s", [(key, 4, 2) for key in keys], partitioner="murmur2", properties=", PARTITIONER='murmur2'")
+    sql.execute(f"{KSQLDB}; CREATE STREAM sums AS SELECT s.id, s.n + a.n + b.n AS n FROM s JOIN a ON s.id = a.id JOIN b ON s.id = b.id")
+
+    assert rows(sql, "SELECT n FROM sums") == [(7,)] * 20
+
+
+def test_last_update_of_a_key_wins_whatever_its_timestamp(broker, sql):
+    updates = [("a", 1, 500), ("a", 2, 400), ("b", 1, 100), ("b", None, 500), ("b", 2, 400), ("c", 1, 500), ("c", None, 400)]
+    declare(broker, sql, "TABLE", "prices", updates)
+    declare(broker, sql, "STREAM", "orders", [(key, 0, 600) for key in "abc"])
+    sql.execute(f"{KSQLDB}; {PRICED}")
+
+    assert rows(sql, "SELECT id, price FROM priced") == [("a", 2), ("b", 2), ("c", None)]
+
+
+def test_reader_waits_only_for_the_records_that_were_held():
+    held, joined = "sql:held:1", "sql:joined:1"
+
+    assert ordered_join.has_joined({}, {held: 9})
+    assert not ordered_join.has_joined({held: 5}, {held: 5, joined: 4})
+    assert ordered_join.has_joined({held: 5}, {held: 9, joined: 5})
+
+
+def history(rng, count):
+    """Orders and price updates with distinct, increasing times. A stretch of only one kind lets the other side run ahead."""
+    keys, start_ms = [f"k{number}" for number in range(40)], int(time.time() * 1_000) - DAY_MS
+    prices, orders = [(key, 0, start_ms) for key in keys], []
+    for number in range(1, count):
+        if number % 500 == 1:
+            order_share = rng.choice([0.02, 0.5, 0.98])
+        if rng.random() < order_share:
+            orders.append((rng.choice(keys), number, start_ms + 100 * number))
+        else:
+            prices.append((rng.choice(keys), None if rng.random() < 0.05 else number, start_ms + 100 * number))
+    return orders, prices
+
+
+def priced_by_loop(orders, prices):
+    versions = defaultdict(list)
+    for key, price, timestamp in prices:
+        versions[key].append((timestamp, price))
+    return [(key, n, versions[key][bisect_right(versions[key], time_ms, key=lambda pair: pair[0]) - 1][1]) for key, n, time_ms in orders]
+
+
+@pytest.mark.always
+@pytest.mark.timeout(600)
+def test_results_equal_a_plain_loop_under_kills_and_other_partitioners(broker, service, tmp_path):
+    rng = random.Random(random_seed())
+    orders, prices = history(rng, 12_000)
+    partitioner = rng.choice(PARTITIONERS)
+    settings = service | {"session.timeout.ms": "3000", "heartbeat.interval.ms": "300"}
+    with ServerProcess(broker.bootstrap, tmp_path, settings) as server, connect(server.url) as sql:
+        declare(broker, sql, "TABLE", "prices", prices, partitioner=rng.choice(PARTITIONERS))
+        topic = declare(broker, sql, "STREAM", "orders", orders, partitioner=partitioner)
+        sql.execute("CREATE STREAM copied AS SELECT * FROM orders")
+        sql.execute(f"{KSQLDB}; CREATE TABLE totals AS SELECT id, SUM(n) AS total FROM orders GROUP BY id; {PRICED}")
+        sinks = [service["ksql.output.topic.name.prefix"] + name for name in ("COPIED", "PRICED")]
+        wait_until(lambda: broker.topic(sinks[0]).records())
+    last_ms = max(orders[-1][2], prices[-1][2])
+    for number in range(2):
+        # The server dies right after it has written results for new records.
+        with ServerProcess(broker.bootstrap, tmp_path / str(rng.randrange(2)), settings):
+            before = len(broker.topic(sinks[1]).records())
+            orders += (later := [(f"k{index % 40}", index, last_ms + 1_000 * (number + 1) + index) for index in range(500)])
+            produce(broker, topic, later, partitioner)
+            wait_until(lambda before=before: len(broker.topic(sinks[1]).records()) > before, timeout_s=120)
+
+    with ServerProcess(broker.bootstrap, tmp_path, settings) as server, connect(server.url) as sql:
+        for name, expected in (("copied", [order[:2] for order in orders]), ("priced", priced_by_loop(orders, prices))):
+            count = len(expected)
+            wait_until(lambda name=name, count=count: rows(sql, f"SELECT count(*) FROM {name}") >= [(count,)], timeout_s=120)
+            result = sql.execute(f"SELECT * FROM {name}")
+            assert (Counter(map(tuple, result)), result.warnings) == (Counter(expected), [])
+        eventually(lambda: rows(sql, "SELECT * FROM totals"), rows(sql, "SELECT id, sum(n)::bigint FROM orders GROUP BY id"))
+
+
+def test_headless_query_keeps_the_defaults_of_its_first_start(broker, service, tmp_path):
+    orders, prices = (broker.create_topic(partitions=3, settings={"retention.ms": -1}) for _ in range(2))
+    statements = [f"CREATE {definition('STREAM', 'orders', orders)}", f"CREATE {definition('TABLE', 'prices', prices)}", PRICED]
+    (path := tmp_path / "queries.sql").write_text(";".join(statements))
+
+    def defaults():
+        with sql_server(broker.bootstrap, tmp_path, service | DEFAULTS | {"ksql.queries.file": str(path)}) as server:
+            (deployment,) = server.engine.services.state.deployments.values()
+            return len(deployment.query.defaults), deployment.record.streams_properties
+
+    assert defaults() == defaults() == (2, {"processing.guarantee": "exactly_once_v2"})
