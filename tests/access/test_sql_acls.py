@@ -178,7 +178,7 @@ def sql(cluster, tmp_path_factory):
         worker() as url,
     ):
         settings = {f"ksql.{name}.basic.auth.user.info": ":".join(login("sql")) for name in ("schema.registry", "connect")}
-        settings |= {"ksql.schema.registry.url": registry.url, "ksql.connect.url": url}
+        settings |= {"ksql.schema.registry.url": registry.url, "ksql.connect.url": url, "ksql.logging.processing.rows.include": "true"}
         with sql_service(cluster, tmp_path_factory.mktemp("sql"), settings) as service, service.postgres("zebra") as connection:
             service.run("zebra", ZEBRA)
             service.run("admin", ORDERS)
