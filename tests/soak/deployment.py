@@ -63,7 +63,7 @@ class Deployment:
         connector["value.converter.schema.registry.url"] = self.url("registry")
         wait_until(lambda: self.http.put(f"{self.url('connect')}/connectors/orders/config", json=connector).is_success, "the connector")
         wait_until(lambda: "entries-value" in self.http.get(f"{self.url('registry')}/subjects").text, "an entry", timeout_s=TIMEOUT_S)
-        self.sql((EXAMPLE / "platform/revenue.sql").read_text())
+        self.sql("SET 'auto.offset.reset' = 'earliest';" + (EXAMPLE / "platform/revenue.sql").read_text())
 
     def close(self):
         self.kill(*self.processes)
