@@ -6,6 +6,7 @@ import subprocess
 import sys
 from collections import Counter
 from contextlib import ExitStack, closing, suppress
+from datetime import timedelta
 from types import SimpleNamespace
 
 import httpx
@@ -204,6 +205,14 @@ def test_mariadb_is_followed_and_dropped(platform):
         run("INSERT INTO Posts VALUES (2, 5, 1)")
         eventually(lambda: outcome(sql, "SELECT * FROM blog.posts"), [(1, 10, 3), (2, 5, 1)])
         eventually(lambda: outcome(sql, "SELECT * FROM likes"), [(15,)])
+        assert "cannot divide two integers" in outcome(sql, "SELECT likes / 2 FROM blog.posts")
+        run("ALTER TABLE Posts ADD COLUMN took time")
+        run("INSERT INTO Posts VALUES (3, 0, 0, '-01:30:00')")
+        eventually(lambda: outcome(sql, "SELECT took::text FROM blog.posts WHERE id = 3"), [("-01:30:00",)])
+        with psycopg.connect(host="127.0.0.1", port=platform.postgres_port, dbname="standard", autocommit=True) as session:
+            with pytest.raises(psycopg.errors.DatetimeFieldOverflow):
+                session.execute("SELECT took FROM blog.posts WHERE id = 3")
+            assert session.execute("SELECT took::interval FROM blog.posts WHERE id = 3").fetchall() == [(timedelta(minutes=-90),)]
         sql.execute("DROP SOURCE blog CASCADE")
         assert leftovers(platform, "blog") == []
 
