@@ -34,6 +34,8 @@ class VersionedSpec(StoreSpec):
     has_retention = True
 
     history_ms: int
+    # Whether the changelog has only accepted writes, unlike one that Java may have written. An old record can then be a key's latest.
+    restores_all: bool = False
 
     def open(self, context: StoreContext) -> VersionedStore[Any, Any]:
         return VersionedStore(self, context)
@@ -60,6 +62,7 @@ class VersionedStore(StateStore, Generic[K, V]):
     def __init__(self, spec: VersionedSpec, context: StoreContext) -> None:
         super().__init__(spec.name)
         self._context, self._backend, self._history_ms = context, context.backend, spec.history_ms
+        self._restores_all = spec.restores_all
         keys, values = context.serde_use(is_key=True), context.serde_use(is_key=False)
         self.encode_key, self._decode_key = spec.key_serde.encoder(keys), spec.key_serde.decoder(keys)
         self._encode, self._decode = spec.value_serde.encoder(values), spec.value_serde.decoder(values)
@@ -187,7 +190,7 @@ class VersionedStore(StateStore, Generic[K, V]):
     def restore(self, records: Iterable[RawRecord]) -> None:
         for record in records:
             timestamp = record.timestamp_ms
-            if record.key is not None and timestamp >= max(0, self._history_start()):
+            if record.key is not None and timestamp >= (0 if self._restores_all else max(0, self._history_start())):
                 self._insert(record.key, record.value, timestamp)
         self._latest.invalidate()
         self.flush()

@@ -249,7 +249,7 @@ def test_results_equal_a_plain_loop_under_kills_and_other_partitioners(broker, s
     rng = random.Random(random_seed())
     orders, prices = history(rng, 12_000)
     partitioner = rng.choice(PARTITIONERS)
-    settings = service | {"session.timeout.ms": "3000", "heartbeat.interval.ms": "300"}
+    settings = service | DEFAULTS | {"session.timeout.ms": "3000", "heartbeat.interval.ms": "300"}
     with ServerProcess(broker.bootstrap, tmp_path, settings) as server, connect(server.url) as sql:
         declare(broker, sql, "TABLE", "prices", prices, partitioner=rng.choice(PARTITIONERS))
         topic = declare(broker, sql, "STREAM", "orders", orders, partitioner=partitioner)
@@ -259,8 +259,8 @@ def test_results_equal_a_plain_loop_under_kills_and_other_partitioners(broker, s
         wait_until(lambda: broker.topic(sinks[0]).records())
     last_ms = max(orders[-1][2], prices[-1][2])
     for number in range(2):
-        # The server dies right after it has written results for new records.
-        with ServerProcess(broker.bootstrap, tmp_path / str(rng.randrange(2)), settings):
+        # The server restores its state from the changelogs, and dies right after it has written results for new records.
+        with ServerProcess(broker.bootstrap, tmp_path / str(number), settings):
             before = len(broker.topic(sinks[1]).records())
             orders += (later := [(f"k{index % 40}", index, last_ms + 1_000 * (number + 1) + index) for index in range(500)])
             produce(broker, topic, later, partitioner)
@@ -271,7 +271,8 @@ def test_results_equal_a_plain_loop_under_kills_and_other_partitioners(broker, s
             count = len(expected)
             wait_until(lambda name=name, count=count: rows(sql, f"SELECT count(*) FROM {name}") >= [(count,)], timeout_s=120)
             result = sql.execute(f"SELECT * FROM {name}")
-            assert (Counter(map(tuple, result)), result.warnings) == (Counter(expected), [])
+            found = Counter(map(tuple, result))
+            assert (found - Counter(expected), Counter(expected) - found, result.warnings) == ({}, {}, [])
         eventually(lambda: rows(sql, "SELECT * FROM totals"), rows(sql, "SELECT id, sum(n)::bigint FROM orders GROUP BY id"))
 
 
