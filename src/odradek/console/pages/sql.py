@@ -66,7 +66,9 @@ async def editor(page: Page) -> Response:
     # The clients' queries come first, starting with the oldest. Persistent queries have no age.
     queries = sorted(listed["queries"], key=lambda query: -query.get("ageSeconds", -1))
     catalog = await read_catalog(sql_server(page))
-    return page.render("sql/editor.html", catalog=catalog, displays=DISPLAYS, queries=queries, hide=redacted_text)
+    # A link that has a script but no dialect means the server's default.
+    dialect = "standard" if "standard" in catalog.dialects and not page.query.text("q") else catalog.default_dialect
+    return page.render("sql/editor.html", catalog=catalog, dialect=dialect, displays=DISPLAYS, queries=queries, hide=redacted_text)
 
 
 @routes.action("/sql/cancel")

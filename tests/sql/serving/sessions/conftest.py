@@ -5,7 +5,7 @@ import pytest
 from odradek.sql.client import remote
 from odradek.sql.serving.reads import tables
 from odradek.testing import Kafka
-from tests.support.sql_server import BROKER_SETTINGS
+from tests.support.sql_server import BROKER_SETTINGS, KSQLDB
 
 
 @pytest.fixture(scope="module")
@@ -23,6 +23,6 @@ def _long_catch_up(monkeypatch):
 
 @pytest.fixture
 def service():
-    """The settings of a service that shares neither its catalog nor its sink topics with other tests."""
+    """The settings of a service in ksqlDB's dialect that shares neither its catalog nor its sink topics with other tests."""
     name = f"s{uuid.uuid4().hex[:8]}_"
-    return {"ksql.service.id": name, "ksql.output.topic.name.prefix": name}
+    return KSQLDB | {"ksql.service.id": name, "ksql.output.topic.name.prefix": name}

@@ -39,7 +39,7 @@ def test_server_returns_to_the_definitions_and_the_state_of_the_backup(tmp_path)
             sql.execute(DECLARE.format("newest"))
             assert streams(sql) == {"SAVED", "NEWEST"}
             add(100, 101)
-        with connect(bootstrap=kafka.bootstrap) as sql:
+        with connect(bootstrap=kafka.bootstrap, dialect="ksqldb") as sql:
             assert streams(sql) == {"SAVED", "NEWEST"}
 
 
