@@ -50,8 +50,8 @@ class Platform:
         return self.read(f"SELECT * FROM {name}")
 
     def published(self, name):
-        """The last `n` in a view's topic."""
-        return self.read(f'SELECT rowvalue FROM "{self.topic}-{name}" ORDER BY rowoffset DESC LIMIT 1')
+        """The last `n` in a view's topic. A view without a key can delete its former row after it writes the new one."""
+        return self.read(f'SELECT rowvalue FROM "{self.topic}-{name}" WHERE rowvalue IS NOT NULL ORDER BY rowoffset DESC LIMIT 1')
 
     def accept(self, error):
         """Run the statement that an error prints, and return its offsets."""
