@@ -131,7 +131,7 @@ def test_records_that_a_power_loss_takes_stay_in_the_earlier_points_only():
     site = Site()
 
     async def scenario():
-        await site.start()
+        await site.start(orders=NewTopic(1, settings={"write.caching": "true"}))
         await write(site.east, *large("a", 50))
         await site.east.stop()
         await site.east.start()

@@ -8,7 +8,7 @@ from tests.simulator.streams_group_simulation import simulate_streams_group
 from tests.system.simulation.planted import SECONDS_MAX, assert_found
 
 
-@pytest.mark.parametrize("seed", [0, 1])
+@pytest.mark.parametrize("seed", [0, 2])
 def test_streams_group_keeps_its_guarantees(seed):
     outcome = simulate_streams_group(seed)
 
