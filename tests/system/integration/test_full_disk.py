@@ -108,11 +108,13 @@ def test_a_full_disk_refuses_writes_serves_reads_and_takes_writes_again_when_the
     load, companion, probe = Load(bootstrap, PARTITIONS, seed=1), Companion(bootstrap, PARTITIONS), Probe(node)
     load.start()
     companion.start()
+    assert load.wait_for_responses(1500, CHANGE_SECONDS_MAX), "the producers do not start"
 
     wait_until(probe.is_refused, "the disk does not become full")
     in_the_middle = read_everything(bootstrap, PARTITIONS)
     assert sum(map(len, in_the_middle.values())) > 1000, "reads go on"
-    assert probe.is_refused(), "still full"
+    # The removal of the journal has freed some space.
+    wait_until(probe.is_refused, "the disk is no longer full")
     disk.drop_ballast()
     wait_until(probe.is_taken, f"writes are refused though there are {disk.free_bytes} free bytes")
     assert load.wait_for_responses(1000, CHANGE_SECONDS_MAX), "the producers go on"
