@@ -77,7 +77,10 @@ def test_records_that_do_not_fit_are_kept_and_reported(cluster):
     cluster.fill("misfits", values)
 
     assert cluster.query("SELECT COUNT(*), SUM(n) FROM misfits") == [(3000, 2998.5)]
-    assert "do not fit the inferred schema and have NULL instead: 1. First: partition 0, offset 1401: the value '{broken'" in cluster.warnings[0]
+    assert (
+        "do not fit the inferred schema and have NULL instead: 1. First: partition 0, offset 1401: the value '{broken'"
+        in cluster.warnings[0]
+    )
     assert cluster.query("SELECT ROWVALUE FROM misfits WHERE n IS NULL") == [("{broken",), (None,)]
 
 
