@@ -5,8 +5,9 @@ import threading
 import pytest
 
 from odradek.base.error_codes import ErrorCode
+from odradek.protocol.messages.describe_transactions import DescribeTransactionsRequest, DescribeTransactionsResponse
 from odradek.storage.files.memory_filesystem import MemoryFileSystem
-from tests.broker.transactions.test_transactions import NEW, SETTINGS, Cluster
+from tests.broker.transactions.test_transactions import ID, NEW, SETTINGS, Cluster
 from tests.support.node_in_process import NodeInProcess
 
 TRANSACTIONS = 20
@@ -48,3 +49,18 @@ def test_next_transaction_is_not_rejected_while_the_markers_are_synced(transacti
                 producer = (ended.producer_id, ended.producer_epoch)
 
         cluster.read_when([b"%d" % number for number in range(TRANSACTIONS)])
+
+
+def test_transaction_is_described_as_complete_only_once_that_is_durable():
+    with NodeInProcess(PATIENT, SlowDisk()) as node:
+        cluster = Cluster(node)
+        producer = cluster.begin()
+        assert cluster.announce(producer, 0) == ErrorCode.NONE
+        assert cluster.produce(producer, b"first", 0) == ErrorCode.NONE
+        assert cluster.end(producer).error_code == ErrorCode.NONE
+
+        request = DescribeTransactionsRequest(transactional_ids=[ID])
+        while cluster.client.request(request, DescribeTransactionsResponse, 0).transaction_states[0].transaction_state != "CompleteCommit":
+            pass
+
+        assert cluster.produce(producer, b"late", 1) == ErrorCode.INVALID_TXN_STATE

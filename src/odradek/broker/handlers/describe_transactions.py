@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
@@ -17,6 +17,9 @@ from odradek.security.acl import AclOperation, ResourceKind
 
 if TYPE_CHECKING:
     from odradek.broker.node import Node
+
+# As in Kafka, a transaction is complete only once the record of that is committed.
+_STATE_BEFORE: Final = {"CompleteCommit": "PrepareCommit", "CompleteAbort": "PrepareAbort"}
 
 
 def handle(node: Node, request: DescribeTransactionsRequest, context: RequestContext) -> DescribeTransactionsResponse:
@@ -46,6 +49,8 @@ def _describe(node: Node, transactional_id: str) -> TransactionState:
     for topic, index in sorted(transaction.partitions):
         by_topic.setdefault(topic, []).append(index)
     described.transaction_state = transaction.state.label
+    if transaction.state.label in _STATE_BEFORE and not node.transactions.is_committed(transactional_id):
+        described.transaction_state = _STATE_BEFORE[transaction.state.label]
     described.transaction_timeout_ms = transaction.timeout_ms
     described.transaction_start_time_ms = transaction.start_ms
     described.producer_id = transaction.producer_id

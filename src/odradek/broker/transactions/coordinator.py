@@ -132,6 +132,11 @@ class TransactionCoordinator(LazyCoordinator["TransactionShard"]):
             return refused.code
         return ErrorCode.NOT_COORDINATOR
 
+    def is_committed(self, transactional_id: str) -> bool:
+        """Whether a known id's present state is durable on the ISR. Raises RequestRefused if this node does not coordinate it."""
+        driver = self._present_driver()
+        return driver.peek(transactional_id).is_committed(transactional_id, driver.high_watermark_of(transactional_id))
+
     def verify_partition(self, transactional_id: str, producer: tuple[int, int], partition: tuple[str, int]) -> ErrorCode:
         """NONE if `producer` (id and epoch) has added `partition` to its current transaction, as far as this node can tell."""
         try:

@@ -215,7 +215,7 @@ class TransactionShard:
             return code
         if code is NO_ERROR and partition in transaction.partitions:
             return NO_ERROR
-        if self._offsets[transactional_id] >= high_watermark:
+        if not self.is_committed(transactional_id, high_watermark):
             return ErrorCode.CONCURRENT_TRANSACTIONS
         return ErrorCode.TRANSACTION_ABORTABLE if code is NO_ERROR else code
 
@@ -268,6 +268,10 @@ class TransactionShard:
         if not self.is_ending(due):
             return Outcome()
         return self._put(due.ended.completed(now.wall_ms), [])
+
+    def is_committed(self, transactional_id: str, high_watermark: int) -> bool:
+        """Whether the record of a known id's present state is below the shard's `high_watermark`."""
+        return self._offsets[transactional_id] < high_watermark
 
     def is_completing(self, transactional_id: str) -> bool:
         """Whether the id's transaction has ended, and waits for its markers."""
