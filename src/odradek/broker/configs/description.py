@@ -23,6 +23,7 @@ from odradek.config.group.table import GROUP_SETTINGS, group_values
 from odradek.config.resource_type import ConfigSource
 from odradek.config.setting import Setting
 from odradek.config.settings import Settings
+from odradek.config.topic.settings import WRITE_CACHING
 from odradek.config.topic.table import TOPIC_SETTINGS, topic_values
 from odradek.config.value_text import SettingType
 from odradek.protocol.messages.describe_configs import DescribeConfigsResourceResult, DescribeConfigsSynonym
@@ -88,7 +89,9 @@ def describe_topic(
         return _broker_synonyms(configuration, setting.synonyms[0].setting.name, is_sensitive=False)
 
     values = topic_values(overrides, configuration.current)
-    return _entries(TOPIC_SETTINGS, values, overrides, ConfigSource.TOPIC, inherited, wanted)
+    # Kafka has no such config, but a user must be able to see that a topic is not durable.
+    also_listed = [WRITE_CACHING.name] if values[WRITE_CACHING] else []
+    return _entries(TOPIC_SETTINGS, values, overrides, ConfigSource.TOPIC, inherited, wanted, also_listed)
 
 
 def describe_group(

@@ -19,11 +19,13 @@ from odradek.base.identifiers import REMOTE_LOG_METADATA_TOPIC
 from odradek.base.quick_dataclass import dataclass
 from odradek.config.broker.contradictions import refuse_contradictions
 from odradek.config.broker.dynamic import DYNAMIC_SETTINGS, NOTHING, applicable, base_name, merged_settings
+from odradek.config.broker.own_settings import WRITE_CACHING as BROKER_WRITE_CACHING
 from odradek.config.resource_type import CLUSTER_DEFAULT, ResourceType
 from odradek.config.setting import Effect, Setting
 from odradek.config.settings import Settings
 from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.config.topic.settings import WRITE_CACHING
+from odradek.config.topic.syncing import COORDINATOR_TOPICS, asks_for_syncs
 from odradek.config.topic.table import TOPIC_SETTINGS, topic_log_configuration
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import MetadataImage
@@ -113,14 +115,20 @@ class DynamicConfiguration:
     def log_configuration(self, topic: str, image: MetadataImage) -> LogConfiguration:
         """Return the log configuration of `topic`. A stored override that this node cannot parse is logged and ignored."""
         overrides = image.configs.of_topic(topic)
-        if topic == REMOTE_LOG_METADATA_TOPIC:
-            # Local retention deletes a segment once its copy is recorded here, so that record must survive a power loss.
+        # Local retention deletes a segment once its copy is recorded in the remote log metadata, which must survive a power loss.
+        if topic == REMOTE_LOG_METADATA_TOPIC or (topic in COORDINATOR_TOPICS and self._caches_all_but_some_topics(image)):
             overrides = {WRITE_CACHING.name: "false", **overrides}
         try:
             return topic_log_configuration(overrides, self._current)
         except SettingError as error:
             log.error("cannot apply the topic's settings", extra={"topic": topic, "reason": str(error), "help": _INVALID_SETTING_HELP})
         return topic_log_configuration({name: text for name, text in overrides.items() if _is_readable(name, text)}, self._current)
+
+    def _caches_all_but_some_topics(self, image: MetadataImage) -> bool:
+        if not self._current[BROKER_WRITE_CACHING]:
+            return False
+        by_resource = image.configs.by_resource
+        return any(resource.type == ResourceType.TOPIC and asks_for_syncs(configs) for resource, configs in by_resource.items())
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
         """Apply changed broker configs, and notify subscribers if the effective settings differ."""

@@ -28,6 +28,7 @@ from odradek.broker.replicas.partition import Partition
 from odradek.broker.requests.purgatory import Purgatory
 from odradek.config.resource_type import CLUSTER_DEFAULT, ResourceType
 from odradek.config.topic.log_configuration import LogConfiguration
+from odradek.config.topic.syncing import COORDINATOR_TOPICS, asks_for_syncs
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import EMPTY_IMAGE, MetadataImage
 from odradek.metadata.partition_registration import PartitionRegistration
@@ -211,6 +212,8 @@ class PartitionRegistry:
             self.configure_all(image)
         else:
             self.configure_topics((resource.name for resource in changed if resource.type == ResourceType.TOPIC), image)
+            if any(map(asks_for_syncs, changed.values())):
+                self.configure_topics(COORDINATOR_TOPICS, image)
 
     # The disk
 
