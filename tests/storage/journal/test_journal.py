@@ -9,11 +9,12 @@ from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.storage.directories.clean_shutdown import write_clean_shutdown
 from odradek.storage.journal.backlog import DIRECTORY_BYTES_MAX, LOG_BYTES_MAX
 from odradek.storage.journal.journal import JOURNAL_BYTES_MAX
+from odradek.storage.journal.layout import NAME_PREFIX
 from odradek.storage.log.log import Log
 from tests.simulator.machine.disk import CrashKind
 from tests.simulator.machine.disk_operations import SYNCS
 from tests.storage.building import batch
-from tests.storage.journal.journaled_node import ORDERS, JournaledNode
+from tests.storage.journal.journaled_node import ORDERS, ORDERS_ID, JournaledNode
 
 FIRST_SEGMENT = "/data/orders-0/00000000000000000000.log"
 
@@ -212,3 +213,54 @@ def test_log_whose_replay_does_not_fit_keeps_its_journal_and_opens_later(node):
     node.disk.capacity_bytes = 1 << 30
 
     assert node.start().records() == {0: b"value" * 1_000}
+
+
+def test_corrupt_round_is_reported_and_kept_and_the_later_rounds_are_restored(node, caplog):
+    other = TopicPartition("orders", 1)
+    node.create(other)
+    node.append(b"corrupted")
+    node.sync()
+    node.append(b"later", partition=other)
+    node.sync()
+    node.disk.crash(CrashKind.PROCESS, random.Random(0))
+    filesystem = node.disk.mount()
+    (path,) = [f"/data/{name}" for name in filesystem.list_names("/data") if name.startswith(NAME_PREFIX)]
+    corrupt = filesystem.read_bytes(path).replace(b"corrupted", b"Corrupted")
+    filesystem.write_bytes(path, corrupt, sync=True)
+    filesystem.remove_tree("/data/orders-1")
+
+    node.restart(CrashKind.PROCESS)
+    node.retire()
+
+    assert node.records(other) == {0: b"later"}
+    assert [record.path for record in caplog.records if record.levelname == "ERROR"] == [path]
+    assert node.filesystem.read_bytes(f"{path}.corrupt") == corrupt
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_topic_id_survives_a_power_loss_after_another_program_has_stopped_cleanly(node, seed):
+    node.append(b"first")
+    node.sync()
+    node.disk.crash(CrashKind.PROCESS, random.Random(0))
+    filesystem = node.disk.mount()
+    filesystem.fsync(FIRST_SEGMENT)
+    write_clean_shutdown(filesystem, "/data", 7)
+    node.restart(CrashKind.PROCESS)
+
+    node.restart(seed=seed)
+
+    assert (node.logs.get(ORDERS).topic_id, node.records()) == (ORDERS_ID, {0: b"first"})
+
+
+def test_lost_topic_id_is_restored_from_the_journal(node):
+    node.append(b"flushed")
+    node.sync()
+    node.retire()
+    node.append(b"journaled")
+    node.sync()
+    node.disk.crash(CrashKind.POWER, random.Random(0))
+    node.disk.mount().write_bytes("/data/orders-0/partition.metadata", b"", sync=True)
+
+    node.start()
+
+    assert (node.logs.get(ORDERS).topic_id, node.records()) == (ORDERS_ID, {0: b"flushed", 1: b"journaled"})

@@ -172,8 +172,7 @@ class LogDirectories:
             for directory in self.directories.online_with_metadata():
                 try:
                     if directory.was_clean and directory in self.journals:
-                        # Another program has run since the crash that left a journal, and the logs have moved on.
-                        self.journals[directory].remove_files()
+                        self.journals[directory].discard_superseded()
                     directory.take_into_use()
                 except OSError as error:
                     # This includes a full disk: if the marker remains, the next start would skip recovery after a crash.

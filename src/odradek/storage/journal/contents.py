@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import logging
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import field
+from functools import partial
 
 from odradek.base.identifiers import TopicPartition, Uuid
 from odradek.base.quick_dataclass import dataclass
 from odradek.base.quick_tuple import NamedTuple
 from odradek.records.header import batch_size_at, parse_header
+from odradek.storage.errors import room_can_wait
 from odradek.storage.files.filesystem import FileSystem
-from odradek.storage.journal.layout import Cut, file_name, parse_cut_name, parse_file_name, read_entries
+from odradek.storage.journal.layout import CORRUPT_SUFFIX, Cut, file_name, parse_cut_name, parse_file_name, read_entries
+
+log = logging.getLogger(__name__)
 
 
 class JournaledWrite(NamedTuple):
@@ -100,7 +105,7 @@ def read_journal(filesystem: FileSystem, directory: str) -> JournalContents:
         cuts_by_log[cut.topic_id, cut.partition].append(cut)
     for first_round in contents.first_rounds:
         path = f"{directory}/{file_name(first_round)}"
-        for entry in read_entries(filesystem.open(path), first_round):
+        for entry in read_entries(filesystem.open(path), first_round, partial(_keep_corrupt_file, filesystem, path)):
             contents.last_round = max(contents.last_round, entry.round_number)
             cuts = cuts_by_log.get((entry.topic_id, entry.topic_partition.partition), [])
             end_offset = min([entry.end_offset, *(cut.offset for cut in cuts if cut.last_round >= entry.round_number)])
@@ -111,6 +116,15 @@ def read_journal(filesystem: FileSystem, directory: str) -> JournalContents:
                 journaled = contents.logs[entry.topic_partition] = JournaledLog(entry.topic_id)
             journaled.add(JournaledWrite(entry.start_offset, end_offset, path, entry.position, entry.size))
     return contents
+
+
+def _keep_corrupt_file(filesystem: FileSystem, path: str) -> None:
+    copy_path = path + CORRUPT_SUFFIX
+    fields = {"path": path, "copy": copy_path, "help": "check the disk; a partition without another replica may have lost records"}
+    log.error("journal has a corrupt round, whose acknowledged records cannot be restored", extra=fields)
+    if not filesystem.exists(copy_path):
+        with room_can_wait():
+            filesystem.replace(copy_path, filesystem.read_bytes(path), sync=True)
 
 
 def remove_journal(filesystem: FileSystem, directory: str, contents: JournalContents) -> None:

@@ -15,6 +15,7 @@ mypyc compiles this module.
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Final, final
 
 from odradek.base.errors import StorageFailure
@@ -22,6 +23,7 @@ from odradek.base.identifiers import TopicPartition, Uuid
 from odradek.storage.directories.log_directory import LogDirectory
 from odradek.storage.errors import is_shortage
 from odradek.storage.files.filesystem import FileSystem
+from odradek.storage.files.names import PARTITION_METADATA
 from odradek.storage.journal.backlog import DirectoryBacklog, LogBacklog
 from odradek.storage.journal.contents import JournalContents, JournaledLog, list_journal, read_journal, remove_journal
 from odradek.storage.journal.journal_file import JournalFile
@@ -93,6 +95,23 @@ class Journal:
             is_wanted = is_current(partition, journaled.topic_id)
             if not is_wanted or not restore_folder(self._filesystem, self.directory.path, partition, journaled):
                 self.drop_unreplayed(partition)
+
+    def discard_superseded(self) -> None:
+        """Remove a journal that is next to a clean shutdown marker. Another program has run since the crash, and the logs have moved on.
+
+        That program has synced only what it wrote, and so not the topic ids of the logs that were new at the crash.
+
+        Raises:
+            OSError: the disk failed.
+        """
+        if not self.has_files_on_disk():
+            return
+        for name, _ in self.directory.log_names():
+            path = f"{self.directory.path}/{name}"
+            with suppress(FileNotFoundError):
+                self._filesystem.fsync(f"{path}/{PARTITION_METADATA}")
+            self._filesystem.fsync_directory(path)
+        self.remove_files()
 
     def remove_files(self) -> None:
         """Remove the whole journal, which no log may need any more. Raises OSError if the disk has failed."""

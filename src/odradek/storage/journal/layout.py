@@ -2,6 +2,7 @@
 
     odradek-journal-ROUND                                  the rounds from that number on, followed by zeros
     odradek-journal-ROUND.TOPIC_ID.PARTITION.OFFSET.cut    empty; voids a log's batches from OFFSET on in the rounds up to ROUND
+    odradek-journal-ROUND.corrupt                          a copy of a file with a corrupt round, which stays until an operator removes it
 
 A round is a frame and its entries. An entry has the batches that one log has written since the previous round, as they are in its
 segments. All integers are big-endian.
@@ -15,7 +16,7 @@ from __future__ import annotations
 
 import re
 import struct
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
 from odradek.base.identifiers import TopicPartition, Uuid
@@ -24,6 +25,7 @@ from odradek.storage.files.filesystem import File
 from odradek.wire.checksum import crc32c
 
 NAME_PREFIX: Final = "odradek-journal-"
+CORRUPT_SUFFIX: Final = ".corrupt"
 _FILE_NAME: Final = re.compile(rf"{NAME_PREFIX}(\d{{20}})", re.ASCII)
 _CUT_NAME: Final = re.compile(rf"{NAME_PREFIX}(\d{{20}})\.([0-9a-f]{{32}})\.(\d+)\.(\d+)\.cut", re.ASCII)
 
@@ -88,8 +90,12 @@ def encode_round(number: int, parts: Sequence[bytes | memoryview], size: int) ->
     return _CHECKSUM.pack(crc32c(checked)) + checked
 
 
-def read_entries(file: File, first_round: int) -> Iterator[Entry]:
-    """The entries of a file, up to its first round that is not intact. Such a round was never acknowledged.
+def read_entries(file: File, first_round: int, on_corrupt: Callable[[], None]) -> Iterator[Entry]:
+    """The entries of a file's intact rounds.
+
+    A round starts only after the previous one was synced. So a last round that is not intact was torn, and never acknowledged. If an
+    intact round follows, it was corrupted later, which `on_corrupt` is told. Only sizes lead to the next round: a search could take the
+    bytes of a record for one.
 
     Raises:
         OSError: the disk failed.
@@ -97,17 +103,24 @@ def read_entries(file: File, first_round: int) -> Iterator[Entry]:
     file_size = file.size()
     position = 0
     lowest_number = first_round
+    has_skipped = False
     while position + _FRAME_SIZE <= file_size:
         frame = file.pread(_FRAME_SIZE, position)
         size, number = _SIZE_AND_NUMBER.unpack_from(frame, _CHECKSUM.size)
-        if size == 0 or number < lowest_number or position + _FRAME_SIZE + size > file_size:
+        if size == 0 or position + _FRAME_SIZE + size > file_size:
             return
         checked_position = position + _CHECKSUM.size
         checked = file.pread(_SIZE_AND_NUMBER.size + size, checked_position)
-        if not frame.startswith(_CHECKSUM.pack(crc32c(checked))):
-            return
-        yield from _entries_of(number, checked, checked_position)
         position += _FRAME_SIZE + size
+        if number < lowest_number or not frame.startswith(_CHECKSUM.pack(crc32c(checked))):
+            if has_skipped:
+                return
+            has_skipped = True
+            continue
+        if has_skipped:
+            has_skipped = False
+            on_corrupt()
+        yield from _entries_of(number, checked, checked_position)
         lowest_number = number + 1
 
 

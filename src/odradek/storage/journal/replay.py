@@ -31,14 +31,14 @@ def restore_folder(filesystem: FileSystem, directory: str, partition: TopicParti
         OSError: the disk failed or is full.
     """
     path = f"{directory}/{log_directory_name(partition)}"
-    # Otherwise the log has been synced at some time, along with its folder, so no power loss has taken that.
-    is_journaled_from_start = journaled.writes[0].start_offset == 0
     if not filesystem.exists(path):
-        if not is_journaled_from_start:
+        if journaled.writes[0].start_offset > 0:
+            # The log has been synced at some time, along with its folder, so no power loss has taken that.
+            log.error("the folder of a log is missing, so its records in the journal are dropped", extra={"directory": path})
             return False
         filesystem.make_directories(path)
     found = _topic_id_or_none(filesystem, path)
-    if found is None and is_journaled_from_start:
+    if found is None:
         write_partition_metadata(filesystem, path, journaled.topic_id)
         return True
     return found == journaled.topic_id

@@ -350,7 +350,9 @@ class _Loading:
             self._bring_producers_to(segment.base_offset)
         truncated = recover_segment(segment, self._configuration, self._producers, self._epochs, self._on_scanned, self._salvage)
         if truncated:
-            log.warning(
+            is_restored = self._salvage is not None and self._salvage.is_restored_from(self._producers.end_offset)
+            log.log(
+                logging.INFO if is_restored else logging.WARNING,
                 "truncated a segment at an incomplete or corrupt batch",
                 extra={"path": segment.log.path, "end_offset": self._producers.end_offset, "truncated_bytes": truncated},
             )

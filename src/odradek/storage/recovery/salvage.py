@@ -67,6 +67,10 @@ class Salvage:
         )
         return substitute
 
+    def is_restored_from(self, offset: int) -> bool:
+        """Whether the journal continues a log that is truncated at `offset`."""
+        return self._restored_end is not None and self._restored_end(offset) > offset
+
     def save_tail(self, segment: Segment, position: int, offset: int) -> None:
         """Copy the bytes from `position` on, which are about to be truncated, if they include an intact batch."""
         self._restored_end_offset = 0 if self._restored_end is None else self._restored_end(offset)
