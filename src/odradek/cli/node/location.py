@@ -46,8 +46,11 @@ def check_location(nodes: Sequence[Settings], *, is_moved: bool, is_cluster_name
         # Loads a client and the metadata, which other starts do not need.
         from odradek.cli.node.copy_check import reject_copy
 
-        earlier_place = None if is_moved else _earlier_place(Path(metadata_log_directory(nodes[0])))
-        reject_copy(nodes, is_cluster_named=is_cluster_named, earlier_place=earlier_place)
+        earlier_place = _earlier_place(Path(metadata_log_directory(nodes[0])))
+        reject_copy(nodes, is_cluster_named=is_cluster_named, earlier_place=None if is_moved else earlier_place)
+        if earlier_place is not None:
+            # A program that copies files does not sync them, and new records are durable only if the earlier files are.
+            os.sync()
 
 
 def add_moved_argument(parser: argparse.ArgumentParser) -> None:
@@ -122,7 +125,7 @@ def _recorded(directory: Path) -> str:
 def _record(settings: Settings) -> None:
     path = Path(metadata_log_directory(settings), LOCATION_FILE)
     try:
-        RealFileSystem().replace(str(path), os.fsencode(_location_of(settings)), sync=False)
+        RealFileSystem().replace(str(path), os.fsencode(_location_of(settings)), sync=True)
     except OSError as error:
         # A node must also start on a full disk. Without the record, each start is checked.
         log.info("cannot record where this node runs", extra={"file": str(path), "reason": error.strerror})
