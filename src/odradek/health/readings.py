@@ -64,7 +64,9 @@ class Readings:
         """The result of the first `read` with this key. Cancelling one caller does not affect the others."""
         if key not in self._tasks:
             self._tasks[key] = asyncio.create_task(read(), name="health reading")
-        result: T = await asyncio.shield(self._tasks[key])
+        # `asyncio.shield` would log a failure that comes after a caller was cancelled.
+        await asyncio.wait([self._tasks[key]])
+        result: T = self._tasks[key].result()
         return result
 
     async def close(self) -> None:
