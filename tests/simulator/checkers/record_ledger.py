@@ -94,6 +94,10 @@ class RecordLedger:
     def request_deletion(self, before_offset: int, now_ms: int) -> None:
         self._deletions.append((before_offset, now_ms))
 
+    @property
+    def deleted_before(self) -> int:
+        return self._deleted_before
+
     def acknowledge_deletion(self, before_offset: int) -> None:
         self._deleted_before = max(self._deleted_before, before_offset)
 

@@ -178,7 +178,9 @@ class Verifier:
             local_start_offset = min(base_offsets, default=0) if ledger.rules.was_tiered else 0
             ledger.check(name, found, self._cluster.scene.now_ms, from_offset=local_start_offset)
             for offset, record in found.items():
-                if last_offset is not None and offset <= last_offset and agreed.setdefault(offset, record) != record:
+                # After an unclean election, deleted records can differ. They stay on the disk until their segment goes.
+                is_compared = last_offset is not None and ledger.deleted_before <= offset <= last_offset
+                if is_compared and agreed.setdefault(offset, record) != record:
                     raise BrokenPromise("equal replicas", f"{name} differs from another replica at offset {offset} of {ledger}")
 
 
