@@ -63,4 +63,4 @@ def test_transaction_is_described_as_complete_only_once_that_is_durable():
         while cluster.client.request(request, DescribeTransactionsResponse, 0).transaction_states[0].transaction_state != "CompleteCommit":
             pass
 
-        assert cluster.produce(producer, b"late", 1) == ErrorCode.INVALID_TXN_STATE
+        assert cluster.produce(producer, b"late", 1) == ErrorCode.TRANSACTION_ABORTABLE
