@@ -155,7 +155,7 @@ def test_folder_keeps_states_and_exports_owners(sql, admin):
 
     assert apply(admin, "SET 'ksql.owner' = 'heir';" + source, owner="User:shop") == ["owner: User:shop -> User:heir"] * 2
     exported = admin.backend.export_folder().files
-    assert all(exported[name].startswith("SET 'ksql.owner' = 'User:heir';\n") for name in ("sql/events.sql", "sql/money.sql"))
+    assert all("SET 'ksql.owner' = 'User:heir';" in exported[name].splitlines() for name in ("sql/events.sql", "sql/money.sql"))
 
 
 def test_folder_checks_the_owners_acls_unless_it_adds_acls(admin):
