@@ -73,7 +73,7 @@ class DeclaredTopics:
 
     def __init__(self, given, registry, topics, *, seed=0, is_large=False):
         self.seed, self.is_large = seed, is_large
-        self._settings = SqlSettings(VIEW_SETTINGS | given)
+        self._settings = SqlSettings(VIEW_SETTINGS | {"ksql.dialect": "ksqldb"} | given)
         self._topics = topics
         self._partitions = {topic.name: topic.partitions for topic in self._topics}
         formats = Formats(registry).with_dialect(Dialect.of(given))

@@ -15,7 +15,7 @@ from odradek.sql.language.types.schema import Column, Schema
 from odradek.sql.runtime.ddl.commands import plan_command
 from odradek.sql.runtime.server.settings import VIEW_SETTINGS, SqlSettings
 
-DEFAULTS = SqlSettings(VIEW_SETTINGS | {"auto.offset.reset": "earliest"})
+DEFAULTS = SqlSettings(VIEW_SETTINGS | {"auto.offset.reset": "earliest", "ksql.dialect": "ksqldb"})
 FUNCTIONS = Functions()
 # The forms that the generator draws and docs/reference/views.md lists as rejected: a pattern of the query, and a part of the error.
 DOCUMENTED_REJECTIONS = {r"\bFULL (OUTER )?JOIN\b": "a comparison of NOW() with both sides of this join"}
