@@ -17,10 +17,10 @@ def damaged():
         topic = kafka.create_topic("orders")
         for value in (b"before", b"damaged", b"after"):
             topic.send(value)
-        kafka.stop()
         (node,), path = kafka.nodes.values(), f"{_DATA}/orders-0/{0:020}.log"
-        node.disk.replace(path, node.disk.read_bytes(path).replace(b"damaged", b"DAMAGED"), sync=True)
-        yield kafka.start()
+        # A running broker trusts what it has written, so the corrupt batch reaches the client.
+        node.disk.open_in_place(path).write_at(b"DAMAGED", node.disk.read_bytes(path).index(b"damaged"))
+        yield kafka
 
 
 @pytest.mark.parametrize("method", ["get_many", "get_values", "get_table"])

@@ -76,7 +76,7 @@ def compare(expected: Sequence[Step], transcript: Path, bootstrap: str, director
 def test_script_prints_what_kafkas_does(transcript: Path, recorded: Callable[[Path], Sequence[Step]], tmp_path: Path) -> None:
     expected = recorded(transcript)
 
-    with Kafka(settings=_AUTHORIZER) as kafka:
+    with Kafka(settings=_AUTHORIZER | {"write.caching": "false"}) as kafka:
         compare(expected, transcript, kafka.bootstrap, tmp_path)
 
 
