@@ -37,7 +37,6 @@ from odradek.controller import (
 from odradek.controller.activation import activation_records, cluster_default_record
 from odradek.controller.brokers import BrokerDecisions, BrokerSessions
 from odradek.controller.config_rules import ConfigRules
-from odradek.controller.configs import with_cleared_elr
 from odradek.controller.controller_registrations import QuorumPresence, decide_register_controller, decide_unregister_controller
 from odradek.controller.directory_assignment import decide_assign_replicas_to_dirs
 from odradek.controller.in_sync_changes import decide_alter_partition
@@ -351,7 +350,7 @@ class Controller:
         decision = self._brokers(situation).register(registration)
         if self._settings.topic_defaults.raises_min_insync_replicas(self._image, registration.broker_id):
             # It precedes the registration, so that no topic has three replicas and the former minimum.
-            raised = with_cleared_elr(self._image, [cluster_default_record(MIN_ISR_NAME, str(FULL_MIN_ISR))])
+            raised = configs.with_cleared_elr(self._image, [cluster_default_record(MIN_ISR_NAME, str(FULL_MIN_ISR))])
             decision = Decision(records=[*raised, *decision.records], response=decision.response, is_atomic=False)
         return _widened(decision)
 
