@@ -22,7 +22,8 @@ BROKER_SETTINGS = NO_RETENTION | {
 }
 # Most suites test ksqlDB's language, and select the standard dialect where they need it. `DEFAULTS` undoes that.
 KSQLDB = {"ksql.dialect": "ksqldb"}
-FAST = KSQLDB | {"commit.interval.ms": "100", "heartbeat.interval.ms": "200", "fetch.max.wait.ms": "100", "auto.offset.reset": "earliest"}
+FAST_STREAMS = {"commit.interval.ms": "100", "heartbeat.interval.ms": "200", "fetch.max.wait.ms": "100", "auto.offset.reset": "earliest"}
+FAST = KSQLDB | FAST_STREAMS
 DEFAULTS = {"ksql.dialect": None, "auto.offset.reset": None}
 
 

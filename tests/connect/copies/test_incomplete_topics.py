@@ -20,7 +20,7 @@ from odradek.tables.catalog import catalog_properties
 from odradek.tables.iceberg_table import IcebergTable
 from odradek.testing import Kafka
 from tests.support.polling import eventually, until
-from tests.support.sql_server import BROKER_SETTINGS, FAST
+from tests.support.sql_server import BROKER_SETTINGS, FAST, FAST_STREAMS
 
 ROW = '{"n": 1}'
 COMPACTED = {"cleanup.policy": "compact"}
@@ -80,7 +80,7 @@ class Readers:
 
     async def _streams(self, add_table, topic, days):
         name = f"{topic.name}-{self._directory.name}"
-        app = Streams(name, FAST | {"bootstrap.servers": self._bootstrap, "state.dir": str(self._directory)})
+        app = Streams(name, FAST_STREAMS | {"bootstrap.servers": self._bootstrap, "state.dir": str(self._directory)})
         add_table(app, topic.name, "rows")
         environment = Environment(time_ns=lambda: time.time_ns() + days * 86_400 * 10**9)
         async with Instance(app.topology(), StreamsSettings(name, app.settings), environment) as instance, Admin(self._bootstrap) as admin:
