@@ -12,6 +12,7 @@ from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
 from typing import Final, NamedTuple, final
 
+from odradek.base.cancellation import end_if_cancelled
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.broker.standby.parts import CALL_ERRORS, StandbyParts, reason_of
@@ -172,6 +173,10 @@ async def run_all(duties: Sequence[Coroutine[None, None, None]]) -> None:
     tasks = [asyncio.ensure_future(duty) for duty in duties]
     try:
         await asyncio.gather(*tasks)
+    except Exception as error:
+        # `gather` raises a duty's error instead of a cancellation that arrives in the same turn.
+        end_if_cancelled(error)
+        raise
     finally:
         for task in tasks:
             task.cancel()
