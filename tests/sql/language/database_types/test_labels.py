@@ -121,7 +121,7 @@ def test_only_a_stored_view_may_divide_integers():
 
     assert "7 / 2 is 3" in plan_view(query, lambda _: table, STANDARD).notices[0]
     with pytest.raises(NotSupported, match="cannot divide two integers"):
-        plan_view(query, lambda _: table, STANDARD, is_new=True)
+        plan_view(query, lambda _: table, STANDARD, rejects_integer_division=True)
 
 
 @pytest.mark.parametrize("query", ["SELECT id * 1.0 / 2 FROM t", "SELECT div(id, 2) FROM t", "SELECT id / 2 FROM of_postgres"])

@@ -80,11 +80,11 @@ def plan_view(
     retention_ms: int | None = None,
     kept_key: Sequence[str] = (),
     keeps_first_rules: bool = False,
-    is_new: bool = False,
+    rejects_integer_division: bool = False,
 ) -> ViewPlan:
     """Raises SqlError. `retention_ms` applies to each GROUP BY that has a window or a time bucket.
 
-    `kept_key` is the key of the view to replace, which the plan has too if it can. `is_new` is false for a stored statement.
+    `kept_key` is the key of the view to replace, which the plan has too if it can.
     """
     for node in nodes_of(query):
         _check_supported(node)
@@ -92,7 +92,7 @@ def plan_view(
     binder = Binder(find, functions, is_three_valued=True)
     try:
         bound = binder.bind(query)
-        if is_new and functions.dialect.is_standard:
+        if rejects_integer_division:
             binder.labels.reject_integer_division()
         plan = _plan(bound, shared, kept_key)
         _check_stages(plan, shared.algebra)

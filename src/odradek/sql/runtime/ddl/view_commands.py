@@ -249,7 +249,13 @@ def _new_plan(statement: CreateView, clause: WithClause, catalog: Catalog, facts
     retention_ms, may_have_state = clause.duration_ms("RETENTION"), facts.view_may_have_state
     is_new = facts.replanned is None and not facts.is_replay
     view = plan_view(
-        query, sources.find, facts.functions, retention_ms=retention_ms, kept_key=kept_key, keeps_first_rules=may_have_state, is_new=is_new
+        query,
+        sources.find,
+        facts.functions,
+        retention_ms=retention_ms,
+        kept_key=kept_key,
+        keeps_first_rules=may_have_state,
+        rejects_integer_division=is_new and facts.dialect.is_standard,
     )
     require_collations(view)
     if not may_have_state and facts.replanned is None:

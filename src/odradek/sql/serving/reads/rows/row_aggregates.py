@@ -10,6 +10,7 @@ from odradek.sql.faults import INCOMPLETE
 from odradek.sql.language.binder import tree
 from odradek.sql.language.binder.row_order import sources_in_order
 from odradek.sql.language.binder.scalars import converted
+from odradek.sql.language.binder.semantics import semantics_of
 from odradek.sql.language.codegen.writer import EvaluationError
 from odradek.sql.language.functions.accumulator import Accumulator
 from odradek.sql.language.functions.aggregate_forms import InDuckDb
@@ -40,7 +41,7 @@ class Aggregate:
         self._sort = sorter(order_by, range(len(operands), len(operands) + len(order_by))) if order_by else None
         self._ordered = call.form.ordered_argument
         self._probe = None if self._ordered is None else compiler.text_probe([operands[self._ordered]])
-        self._is_standard = compiler.functions.dialect.is_standard
+        self._errors_end_query = semantics_of(compiler.functions).errors_end_query
         self._fold = _without_accumulator(call) if call.accumulator is None else self._accumulating(call, call.accumulator)
 
     def of(self, run: RowRun, rows: list[Row]) -> Any:
@@ -57,7 +58,7 @@ class Aggregate:
         add, accepts_null, finish = accumulator.add, accumulator.accepts_null, accumulator.result
         checks_overflow = call.is_postgres_overload and call.form.in_duckdb in _SUMMING and call.result.type == DOUBLE
         # A closure over `self` would form a reference cycle.
-        label, is_standard = self._label, self._is_standard
+        label, errors_end_query = self._label, self._errors_end_query
 
         def fold(run: RowRun, rows: list[Row]) -> Any:
             try:
@@ -69,7 +70,7 @@ class Aggregate:
             except Exception as error:
                 raise EvaluationError(f"Error computing aggregate {label}: {error}") from error
             if accumulator.caveat is not None and (caveat := accumulator.caveat(state)):
-                if is_standard:
+                if errors_end_query:
                     raise EvaluationError(f"Error computing aggregate {label}: {caveat}", sqlstate=INCOMPLETE)
                 run.warnings.append(f"{label}: {caveat}.")
             if checks_overflow and result is not None and math.isinf(result) and all(math.isfinite(value or 0) for (value,) in rows):
