@@ -54,7 +54,7 @@ def check_location(nodes: Sequence[Settings], *, is_moved: bool, is_cluster_name
 
 
 def add_moved_argument(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--moved", action="store_true", help="the data was moved here, and its original will not run again")
+    parser.add_argument("--moved", action="store_true", help="the data has moved here; its original will never run")
 
 
 def _earlier_place(directory: Path) -> str | None:

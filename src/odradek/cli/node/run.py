@@ -46,7 +46,7 @@ def add_log_arguments(parser: argparse.ArgumentParser, *, level_default: str) ->
         action="append",
         default=[],
         metavar="[LOGGER=]LEVEL",
-        help=f"{', '.join(LEVEL_BY_NAME)}; for one logger: odradek.net=DEBUG; default: {level_default}",
+        help=f"TRACE to FATAL, or odradek.net=DEBUG; default: {level_default}",
     )
     parser.set_defaults(log_level_default=level_default)
 
