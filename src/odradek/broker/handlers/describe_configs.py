@@ -67,7 +67,7 @@ def handle(
     if voters:
         return probe_voters(node, voters)
     # A node that is only a controller has no cleaner and no coordinator.
-    if node.cleaner is not None and len(request.resources) == 1 and _is_peer_query(node, request.resources[0], positions.KEY_PREFIX):
+    if len(request.resources) == 1 and _is_peer_query(node, request.resources[0], positions.KEY_PREFIX) and node.cleaner is not None:
         return node.slices.run(_group_positions(node, request.resources[0]))
     return node.slices.run(_describe(node, request, context))
 
