@@ -67,10 +67,13 @@ def test_full_cluster_is_read_and_administered_after_a_restart_and_resumes_write
         await cluster.start()
         await write(cluster, LARGE)
         written = [LARGE]
-        for _ in range(2):
+        # Each retirement of the journals frees the space of their copies.
+        retired_count = 0
+        while retired_count < len(written):
+            retired_count = len(written)
+            await wait_for_retirement()
             while await succeeds(cluster.write(cluster.admin, LARGE)):
                 written.append(LARGE)
-            await wait_for_retirement()
         for node in cluster.nodes:
             await node.crash(CrashKind.PROCESS)
             if has_other_program:
