@@ -100,6 +100,30 @@ def test_failed_sync_takes_the_directory_offline_with_the_writes_after_it(monkey
     with_rounds(scenario)
 
 
+def test_failing_waiter_skips_no_other_wakeup_of_its_round(caplog: pytest.LogCaptureFixture) -> None:
+    class FailingWatcher:
+        def on_change(self):
+            raise RuntimeError("a bug in one waiter")
+
+    async def scenario(node, rounds):
+        node.create_topic("orders", 2)
+        node.append("orders", b"a", index=0)
+        node.append("orders", b"a", index=1)
+        woken = []
+        node.purgatory.watch(node.partition("orders", 0), FailingWatcher())
+        rounds.commit.after_round(FailingWatcher().on_change)
+        rounds.commit.after_round(lambda: woken.append("follower"))
+        rounds.turn.end()
+
+        await rounds.finish()
+
+        assert [partition.high_watermark for partition in node.partitions] == [1, 1]
+        assert woken == ["follower"]
+        assert [record.message for record in caplog.records if record.exc_info] == ["waiting requests could not be completed"] * 2
+
+    with_rounds(scenario)
+
+
 def test_slow_disk_delays_no_other() -> None:
     async def scenario(node, rounds):
         topic_id = node.create_topic("orders")

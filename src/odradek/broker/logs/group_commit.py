@@ -10,9 +10,11 @@ mypyc compiles this module.
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Callable
 from typing import Final, final
 
+from odradek.broker.replicas.partition import Partition
 from odradek.broker.replicas.registry import PartitionRegistry
 from odradek.broker.requests.purgatory import Purgatory
 from odradek.net.turn import Turn
@@ -21,6 +23,8 @@ from odradek.storage.directories.log_directories import LogDirectories
 from odradek.storage.files.disk_threads import DiskThread
 from odradek.storage.journal.journal import Journal
 from odradek.storage.journal.round import Round
+
+log = logging.getLogger(__name__)
 
 # The pause after a second round in a row has lacked disk space or file descriptors.
 RETRY_S: Final = 0.1
@@ -148,10 +152,21 @@ class GroupCommit:
                 held = backlog.log
                 partition = partitions.get(held.topic_partition.topic, held.topic_partition.partition)
                 if partition is not None and partition.log is held:
-                    partition.after_sync()
+                    _wake(partition)
         finally:
             self._purgatory.resume()
         if self._after_round:
             waiting, self._after_round = self._after_round, []
             for then in waiting:
-                then()
+                try:
+                    then()
+                except Exception:
+                    log.exception("waiting requests could not be completed")
+
+
+def _wake(partition: Partition) -> None:
+    """A bug in one waiting request must not keep the round's other partitions waiting."""
+    try:
+        partition.after_sync()
+    except Exception:
+        log.exception("waiting requests could not be completed", extra={"partition": str(partition.topic_partition)})
