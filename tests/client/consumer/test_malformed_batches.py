@@ -11,15 +11,19 @@ from odradek.testing.kafka import _DATA
 ORDERS = TopicPartition("orders", 0)
 
 
+def write_and_damage(kafka):
+    topic = kafka.create_topic("orders")
+    for value in (b"before", b"damaged", b"after"):
+        topic.send(value)
+    (node,), path = kafka.nodes.values(), f"{_DATA}/orders-0/{0:020}.log"
+    node.disk.open_in_place(path).write_at(b"DAMAGED", node.disk.read_bytes(path).index(b"damaged"))
+
+
 @pytest.fixture(scope="module")
 def damaged():
     with Kafka() as kafka:
-        topic = kafka.create_topic("orders")
-        for value in (b"before", b"damaged", b"after"):
-            topic.send(value)
-        (node,), path = kafka.nodes.values(), f"{_DATA}/orders-0/{0:020}.log"
         # A running broker trusts what it has written, so the corrupt batch reaches the client.
-        node.disk.open_in_place(path).write_at(b"DAMAGED", node.disk.read_bytes(path).index(b"damaged"))
+        write_and_damage(kafka)
         yield kafka
 
 
@@ -36,3 +40,20 @@ def test_error_names_the_batch_and_its_advice_skips_nothing_else(damaged, method
             assert (await consumer.get(timeout_s=60)).value == b"after"
 
     asyncio.run(run())
+
+
+def test_error_names_the_offset_when_the_broker_withholds_the_batch():
+    async def run(kafka):
+        async with Consumer(kafka.bootstrap, {"auto.offset.reset": "earliest"}) as consumer:
+            await consumer.assign([ORDERS])
+            assert (await consumer.get(timeout_s=10)).value == b"before"
+            with pytest.raises(MalformedBatch, match=r"offset 1 of orders-0 cannot be read: the broker .* `odradek log dump`"):
+                await consumer.get(timeout_s=10)
+            consumer.seek(ORDERS, 2)
+            assert (await consumer.get(timeout_s=10)).value == b"after"
+
+    with Kafka() as kafka:
+        write_and_damage(kafka)
+        kafka.stop()
+        kafka.start()
+        asyncio.run(run(kafka))

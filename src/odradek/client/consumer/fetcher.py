@@ -25,7 +25,7 @@ from odradek.client.connection.topic_leaders import TopicLeaders
 from odradek.client.consumer.abort_warning import warn_of_abort
 from odradek.client.consumer.core.fetch_session import FetchSession, FetchSettings
 from odradek.client.consumer.core.fetched_part import FetchedPart
-from odradek.client.consumer.core.malformed_batch import intact_prefix, locate_malformed
+from odradek.client.consumer.core.malformed_batch import MalformedBatch, intact_prefix, locate_malformed
 from odradek.client.consumer.core.positions import NO_EPOCH, NO_REPLICA, PARTS_MAX, PartitionState, Positions
 from odradek.client.consumer.core.quiet_brokers import QuietBrokers
 from odradek.client.consumer.core.truncation import ASKED_BY_CONSUMERS_SINCE, Doubt, Truncation, each_end, question, settle
@@ -40,6 +40,8 @@ from odradek.records.visibility import AbortedProducer
 
 # In addition to `fetch.max.wait.ms`, for which the broker may hold the request.
 REQUEST_TIMEOUT_S: Final = 30.0
+# Kafka marks these errors as retriable, but another fetch at the same offset would fail again.
+POSITION_ERRORS: Final = (ErrorCode.OFFSET_OUT_OF_RANGE, ErrorCode.CORRUPT_MESSAGE)
 # The records of one partition may pin a receive buffer of at most this many times their size.
 BUFFER_SHARES_MAX: Final = 8
 
@@ -369,7 +371,7 @@ class Fetcher:
                 if self._suspect_offsets:
                     self._suspect_offsets.pop(partition, None)
                 self._take_records(partition, state, data, source)
-            case code if code != ErrorCode.OFFSET_OUT_OF_RANGE and error_entry(code).retriable:
+            case code if code not in POSITION_ERRORS and error_entry(code).retriable:
                 self._look_elsewhere([partition])
                 return False
             case _ if state.parts:
@@ -382,6 +384,11 @@ class Fetcher:
             case ErrorCode.OFFSET_OUT_OF_RANGE:
                 self._suspect_offsets.pop(partition, None)
                 self._on_out_of_range(partition)
+                self.arrived.set()
+            case ErrorCode.CORRUPT_MESSAGE:
+                state.error = MalformedBatch(
+                    partition, state.fetch_offset, None, "the broker has found it corrupt, and has no other replica"
+                )
                 self.arrived.set()
             case code:
                 state.error = BrokerError(code)
