@@ -10,7 +10,7 @@ as during a failover or on Apache Kafka, any group may be at the start.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import batched
 from typing import Final, final
 
@@ -31,6 +31,7 @@ from odradek.config.broker.log_settings import LOG_CLEANER_DELETE_RETENTION_MS
 from odradek.config.topic.log_configuration import LONG_MAX
 from odradek.config.topic.settings import DELETE_RETENTION_MS
 from odradek.controller.topic_names import GROUP_METADATA_TOPIC
+from odradek.coordinator.group.offsets.store import OffsetsByTopic
 from odradek.metadata.image import MetadataImage
 
 KEY_PREFIX: Final = "odradek.group.position."
@@ -105,10 +106,24 @@ def _key_of(partition: Partition) -> str:
     return key_of(KEY_PREFIX, partition.topic_id, partition.index)
 
 
+# By topic name: the topic's id, and the query's key of each partition.
+WantedKeys = dict[str, tuple[Uuid, dict[int, str]]]
+
+
+def _wanted_offsets(by_topic: OffsetsByTopic, wanted: WantedKeys) -> Iterator[tuple[str, int]]:
+    """The keys for which one group has committed an offset, each with that offset."""
+    for name in by_topic.keys() & wanted.keys():
+        topic_id, key_by_index = wanted[name]
+        for index in by_topic[name].keys() & key_by_index.keys():
+            committed = by_topic[name][index]
+            if committed.offset >= 0 and committed.is_of_topic(topic_id):
+                yield key_by_index[index], committed.offset
+
+
 def position_values(groups: GroupCoordinator, image: MetadataImage, keys: Sequence[str]) -> Steps[dict[str, str]]:
     """The response to a query. It omits the partitions for which this broker's groups have no offset."""
     topics = image.topics
-    wanted: dict[str, tuple[Uuid, dict[int, str]]] = {}
+    wanted: WantedKeys = {}
     for key in keys[:KEYS_PER_REQUEST_MAX]:
         parsed = parse_key(KEY_PREFIX, key, 1)
         if parsed is None:
@@ -129,12 +144,7 @@ def position_values(groups: GroupCoordinator, image: MetadataImage, keys: Sequen
             continue
         covered.append(str(shard_index))
         for group_id in list(shard.offsets.groups()):
-            by_topic = shard.offsets.of_group(group_id)
-            for name in by_topic.keys() & wanted.keys():
-                topic_id, key_by_index = wanted[name]
-                for index in by_topic[name].keys() & key_by_index.keys():
-                    committed, key = by_topic[name][index], key_by_index[index]
-                    if committed.offset >= 0 and committed.is_of_topic(topic_id):
-                        lowest[key] = min(lowest.get(key, LONG_MAX), committed.offset)
+            for key, offset in _wanted_offsets(shard.offsets.of_group(group_id), wanted):
+                lowest[key] = min(lowest.get(key, LONG_MAX), offset)
             yield
     return {key: str(offset) for key, offset in lowest.items()} | {SHARDS_KEY: " ".join(covered)}

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.broker.requests.context import RequestContext
+from odradek.coordinator.transaction.transaction import TransactionState as State
 from odradek.protocol.messages.describe_transactions import (
     DescribeTransactionsRequest,
     DescribeTransactionsResponse,
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
     from odradek.broker.node import Node
 
 # As in Kafka, a transaction is complete only once the record of that is committed.
-_STATE_BEFORE: Final = {"CompleteCommit": "PrepareCommit", "CompleteAbort": "PrepareAbort"}
+_STATE_BEFORE: Final = {State.COMPLETE_COMMIT: State.PREPARE_COMMIT, State.COMPLETE_ABORT: State.PREPARE_ABORT}
 
 
 def handle(node: Node, request: DescribeTransactionsRequest, context: RequestContext) -> DescribeTransactionsResponse:
@@ -49,8 +50,8 @@ def _describe(node: Node, transactional_id: str) -> TransactionState:
     for topic, index in sorted(transaction.partitions):
         by_topic.setdefault(topic, []).append(index)
     described.transaction_state = transaction.state.label
-    if transaction.state.label in _STATE_BEFORE and not node.transactions.is_committed(transactional_id):
-        described.transaction_state = _STATE_BEFORE[transaction.state.label]
+    if transaction.state in _STATE_BEFORE and not node.transactions.is_committed(transactional_id):
+        described.transaction_state = _STATE_BEFORE[transaction.state].label
     described.transaction_timeout_ms = transaction.timeout_ms
     described.transaction_start_time_ms = transaction.start_ms
     described.producer_id = transaction.producer_id

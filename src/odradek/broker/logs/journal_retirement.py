@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from concurrent.futures import Executor
-from contextlib import suppress
 from typing import Final, final
 
 from odradek.base.clock import Clock
+from odradek.base.events import wait_for_event
 from odradek.storage.journal.journal import Journal
 
 RETIREMENT_AGE_MS: Final = 30_000
@@ -56,9 +56,7 @@ class JournalRetirement:
             if journal.is_empty or is_due:
                 self._started_ms = now_ms
             self._is_large.clear()
-            with suppress(TimeoutError):
-                async with asyncio.timeout(CHECK_S):
-                    await self._is_large.wait()
+            await wait_for_event(self._is_large, CHECK_S)
 
     async def _retire(self) -> bool:
         """Returns False if the files are still needed."""

@@ -9,12 +9,13 @@ from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import NodeMustEnd, RequestRefused, SettingError
+from odradek.base.events import wait_for_event
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.standby.batch_lookup import LOG_ERRORS
 from odradek.broker.standby.changed_partitions import ChangedPartitions
 from odradek.broker.standby.fetcher import PrimaryFetcher
 from odradek.broker.standby.partition_copy import DISK_FULL, PartitionCopy
-from odradek.broker.standby.parts import CALL_ERRORS, StandbyParts, broker_settings, reason_of, wait_for_event
+from odradek.broker.standby.parts import CALL_ERRORS, StandbyParts, broker_settings, reason_of
 from odradek.broker.standby.primary_client import QUICK_TIMEOUT_S, PrimaryClient
 from odradek.broker.standby.roles import ReplicaRoles
 from odradek.broker.standby.saved_records import save_from

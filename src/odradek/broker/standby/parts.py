@@ -102,14 +102,6 @@ def broker_settings(static: Settings) -> BrokerSettings:
     return BrokerSettings(followed_defaults(static), sorted(node_users - {""}))
 
 
-async def wait_for_event(event: asyncio.Event, timeout_s: float | None) -> None:
-    """Wait until `event` is set or the time has passed, and clear it."""
-    with suppress(TimeoutError):
-        async with asyncio.timeout(timeout_s):
-            await event.wait()
-    event.clear()
-
-
 def reason_of(error: BaseException) -> str:
     """An error of `CALL_ERRORS` as part of a message."""
     if isinstance(error, RequestRefused):

@@ -8,11 +8,12 @@ from contextlib import suppress
 from functools import partial
 from typing import Final, final
 
+from odradek.base.events import wait_for_event
 from odradek.broker.standby import link_protection
 from odradek.broker.standby.copies import Copies
 from odradek.broker.standby.driver import RoleDriver
 from odradek.broker.standby.link_keeper import LinkKeeper
-from odradek.broker.standby.parts import StandbyParts, wait_for_event
+from odradek.broker.standby.parts import StandbyParts
 from odradek.broker.standby.primary_client import PrimaryClient
 from odradek.broker.standby.snapshots import Snapshots
 from odradek.broker.standby.term import RETRY_S, Term, TermEnded

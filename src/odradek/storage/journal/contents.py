@@ -65,10 +65,9 @@ class JournaledLog:
         Raises:
             OSError: the disk failed.
         """
-        files = {path: filesystem.open(path) for path in sorted({write.path for write in self.writes})}
-        for write in self.run_from(offset):
-            if write.start_offset >= end_offset:
-                return
+        needed = [write for write in self.run_from(offset) if write.start_offset < end_offset]
+        files = {path: filesystem.open(path) for path in sorted({write.path for write in needed})}
+        for write in needed:
             batches = _between(files[write.path].pread(write.size, write.position), offset, min(write.end_offset, end_offset))
             if batches:
                 yield batches
