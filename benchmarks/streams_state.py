@@ -46,7 +46,8 @@ def visit(key: str) -> str:
 async def measure(address: str, backend: str, keys: list[str], *, is_restore: bool) -> Cost:
     """Run the application in an empty state directory until its store has all keys."""
     with tempfile.TemporaryDirectory() as directory:
-        app = Streams(backend, {"bootstrap.servers": address, "state.dir": directory, "state.backend": backend})
+        settings = {"bootstrap.servers": address, "processing.guarantee": "at_least_once"}
+        app = Streams(backend, settings | {"state.dir": directory, "state.backend": backend})
         app.stream(TOPIC, value=str).group_by_key().reduce(lambda _, new: new, "latest")
         start_s, start_bytes = time.monotonic(), written_bytes()
         async with asyncio.timeout(RUN_S_MAX), app.start() as instance:

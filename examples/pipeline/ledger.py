@@ -36,7 +36,7 @@ class Book(Processor):
         booked.put(record.key, new)
 
 
-app = Streams.exactly_once(
+app = Streams(
     "ledger",
     settings={
         "bootstrap.servers": "127.0.0.1:9092",

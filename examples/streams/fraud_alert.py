@@ -34,7 +34,7 @@ class DetectTravel(Processor[str, Payment, str, Alert]):
             store.put(record.key, payment.country)
 
 
-app = Streams.exactly_once("fraud-alert", settings={"bootstrap.servers": "127.0.0.1:9092"})
+app = Streams("fraud-alert", settings={"bootstrap.servers": "127.0.0.1:9092"})
 payments = app.stream("card-payments", value=Payment).filter(lambda card, payment: card is not None and payment is not None)
 payments.process_values(DetectTravel, stores=[LAST_COUNTRY], value=Alert).to("fraud-alerts")
 

@@ -26,7 +26,7 @@ def settle(order: Order, payment: Payment | None) -> Settlement:
     return Settlement(order.item, order.cents - (payment.cents if payment else 0))
 
 
-app = Streams.exactly_once("order-payments", settings={"bootstrap.servers": "127.0.0.1:9092"})
+app = Streams("order-payments", settings={"bootstrap.servers": "127.0.0.1:9092"})
 orders, payments = app.stream("orders", value=Order), app.stream("payments", value=Payment)
 settlements = orders.left_join(payments, settle, within=minutes(10), grace=minutes(1)).split()
 settlements.branch(lambda settlement: settlement.cents_due <= 0).to("paid-orders")

@@ -15,7 +15,7 @@ def to_visit(window: Windowed[str], pages: int) -> tuple[str, Visit]:
     return window.key, Visit(pages, window.end - window.start)
 
 
-app = Streams.exactly_once("sessions", settings={"bootstrap.servers": "127.0.0.1:9092"})
+app = Streams("sessions", settings={"bootstrap.servers": "127.0.0.1:9092"})
 views = app.stream("page-views", value=str).group_by_key()
 views.windowed_by(session(minutes(30), grace=minutes(1)), emit="close").count("open-visits").to_stream().map(to_visit).to("visits")
 

@@ -2,7 +2,7 @@
 
 from odradek.streams import Streams
 
-app = Streams.exactly_once("word-count", settings={"bootstrap.servers": "127.0.0.1:9092"})
+app = Streams("word-count", settings={"bootstrap.servers": "127.0.0.1:9092"})
 words = app.stream("lines", value=str).flat_map_values(lambda line: line.lower().split())
 words.group_by(lambda word: word).count("word-counts").to("counts")
 

@@ -7,10 +7,11 @@ from odradek.streams import Streams
 from odradek.streams.settings import StreamsSettings
 
 
-def test_exactly_once_needs_no_setting_and_the_constructor_keeps_its_default():
+def test_exactly_once_needs_no_setting():
     given = {"bootstrap.servers": "127.0.0.1:9092"}
-    apps = [Streams.exactly_once("app", given), Streams("app", given)]
-    assert [StreamsSettings("app", app.settings).is_exactly_once for app in apps] == [True, False]
+    apps = [Streams.exactly_once("app", given), Streams("app", given), Streams("app", given | {"processing.guarantee": "at_least_once"})]
+    settings = [StreamsSettings("app", app.settings) for app in apps]
+    assert [(one.is_exactly_once, one.commit_interval_ms) for one in settings] == [(True, 100), (True, 100), (False, 30_000)]
 
 
 def test_exactly_once_rejects_another_guarantee():

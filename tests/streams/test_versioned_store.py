@@ -43,3 +43,17 @@ def test_reads_match_the_full_history(seed):
         assert store.get(key) == model[key].get(max(model[key], default=None))
     assert stream_time > 20 * HISTORY_MS
     assert len(backend.scan(b"", None, 10_000)) < 200
+
+
+def test_restoration_keeps_the_writes_that_an_earlier_watermark_accepted():
+    task = TaskContext("app", "0_0", 0, lambda: 0)
+    store = open_store(MemoryBackend(), task)
+    store.time_limit = 0
+    writes = [("deleted", None, 20), ("fast", "new", 100 * HISTORY_MS), ("slow", "old", 10), ("deleted", "older", 10)]
+    assert [store.put(*write) for write in writes] == [True, True, True, False]
+
+    restored = open_store(MemoryBackend(), task)
+    restored.time_limit = 100 * HISTORY_MS
+    for each in list(task.output):
+        restored.restore([TopicRecord("changelog", 0, 0, each[4], each[2], each[3], ())])
+    assert dict(restored.items()) == dict(store.items()) == {"fast": "new", "slow": "old"}

@@ -18,7 +18,8 @@ worker = Worker(lambda record: print(LABEL, record.offset), "{topic}", group_id=
     "streams": """
 from odradek.streams import Streams
 from .labels import LABEL
-app = Streams("{topic}", {{"state.dir": "state", "commit.interval.ms": 3_600_000, "session.timeout.ms": 600_000}})
+settings = {{"processing.guarantee": "at_least_once", "commit.interval.ms": 3_600_000, "session.timeout.ms": 600_000}}
+app = Streams("{topic}", settings | {{"state.dir": "state"}})
 app.stream("{topic}").group_by_key().count("counts", emit="each").to_stream().foreach(lambda count: print(LABEL, count - 1))
 """,
 }

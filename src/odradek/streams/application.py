@@ -20,17 +20,14 @@ if TYPE_CHECKING:
 class Streams(StreamsBuilder):
     """A stream processing application: a topology and the settings to run it with.
 
-    Create one with `Streams.exactly_once`. The constructor has Kafka's default, at_least_once, with which a crash can count records twice.
+    Its results, state and offsets commit in one transaction, so no record counts twice.
     """
 
     @classmethod
     def exactly_once(
         cls, application_id: str, settings: Mapping[str, Any] | None = None, *, default_key: AnySerde = None, default_value: AnySerde = None
     ) -> Self:
-        """Create an application whose results, state and offsets commit in one transaction, so that no record counts twice.
-
-        With ACLs, it needs Write on the transactional ids that start with `application_id`. Raises SettingError for another guarantee.
-        """
+        """Like the constructor, but raises SettingError if `settings` select another guarantee."""
         combined = {"processing.guarantee": "exactly_once_v2", **(settings or {})}
         guarantee = combined["processing.guarantee"]
         if guarantee != "exactly_once_v2":

@@ -22,6 +22,17 @@ class FatalError(StreamsError):
     """A failure that no record caused. Error handlers never see it, because skipping the record would lose valid data."""
 
 
+class AccessDenied(FatalError):
+    """The application's user lacks an ACL. `command` grants all that the application needs."""
+
+    def __init__(self, problem: str, command: str) -> None:
+        super().__init__(problem, command)
+        self.problem, self.command = problem, command
+
+    def __str__(self) -> str:
+        return f"the application lacks an ACL: {self.problem}. To grant what it needs, run this as an administrator: `{self.command}`"
+
+
 class StoreError(FatalError):
     """A state store's backend failed, or the store is full."""
 

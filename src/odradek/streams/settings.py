@@ -46,9 +46,9 @@ QUERY_KEY_PASSWORD = password("query.ssl.key.password", "The password of that ke
 QUERY_CA = optional_string("query.ssl.ca.location", "The CA certificates that verify other instances; by default the system's.")
 CLIENT_ID = string("client.id", "", "The prefix of the client ids; by default the application id and the process id.")
 PROCESSING_GUARANTEE = string(
-    "processing.guarantee", "at_least_once", "at_least_once or exactly_once_v2.", validator=OneOf(("at_least_once", "exactly_once_v2"))
+    "processing.guarantee", "exactly_once_v2", "exactly_once_v2 or at_least_once.", validator=OneOf(("at_least_once", "exactly_once_v2"))
 )
-COMMIT_INTERVAL_MS = long("commit.interval.ms", 30_000, "How often tasks commit; 100 with exactly_once_v2.", minimum=0)
+COMMIT_INTERVAL_MS = long("commit.interval.ms", 100, "How often tasks commit; 30000 with at_least_once.", minimum=0)
 NUM_STREAM_THREADS = integer("num.stream.threads", 1, "The number of worker processes.", minimum=1, maximum=256)
 GROUP_PROTOCOL = string(
     "group.protocol", "classic", "The rebalance protocol: classic or streams.", validator=OneOfAnyCase(("classic", "streams"))
@@ -155,7 +155,12 @@ _TABLE_BY_PREFIX: Final[Mapping[str, Mapping[str, object]]] = {
 _TOPIC_PREFIX: Final = "topic."
 _TAG_PREFIX: Final = "client.tag."
 _MEMBER_ONLY: Final = ("group.id", "group.instance.id", "auto.offset.reset")
-_EXACTLY_ONCE_COMMIT_INTERVAL_MS: Final = 100
+_EXACTLY_ONCE_COMMIT_INTERVAL_MS: Final = COMMIT_INTERVAL_MS.default
+_AT_LEAST_ONCE_COMMIT_INTERVAL_MS: Final = 30_000
+_TRANSACTION_TIMEOUT_MS: Final = 10_000
+# The default of the broker's `transaction.max.timeout.ms`.
+LONG_TRANSACTION_MS: Final = 900_000
+AT_LEAST_ONCE_REMEDY: Final = "To accept duplicates after a crash instead, set processing.guarantee=at_least_once"
 FETCH_WAIT_MS: Final = 100
 _INT32_MAX: Final = (1 << 31) - 1
 
@@ -179,8 +184,8 @@ class StreamsSettings:
         self.handlers = {one.name: _handler(one.name, self._given.pop(one.name, one.default)) for one in _HANDLERS}
         self._values = _parse({name: given_text(name, value) for name, value in self._given.items() if name in STREAMS_SETTINGS})
         self.is_exactly_once = self[PROCESSING_GUARANTEE] == "exactly_once_v2"
-        is_default_interval = self.is_exactly_once and not self._values.is_given(COMMIT_INTERVAL_MS)
-        self.commit_interval_ms = _EXACTLY_ONCE_COMMIT_INTERVAL_MS if is_default_interval else self[COMMIT_INTERVAL_MS]
+        default_interval_ms = _EXACTLY_ONCE_COMMIT_INTERVAL_MS if self.is_exactly_once else _AT_LEAST_ONCE_COMMIT_INTERVAL_MS
+        self.commit_interval_ms = self[COMMIT_INTERVAL_MS] if self._values.is_given(COMMIT_INTERVAL_MS) else default_interval_ms
         self.topic_settings = {name: given_text(name, value) for name, value in self._prefixed(_TOPIC_PREFIX).items()}
         self.tags = {name: str(value) for name, value in self._prefixed(_TAG_PREFIX).items()}
         self.follows_java = self[TIME_RULE] == "java"
@@ -217,7 +222,8 @@ class StreamsSettings:
             raise SettingError(f"rack.aware.assignment.tags names {missing[0]}, but client.tag.{missing[0]} is not set")
         timeout_ms = _checked(PRODUCER_SETTINGS, self.producer("", "id"))[producer_settings.TRANSACTION_TIMEOUT_MS]
         if self.is_exactly_once and timeout_ms <= self.commit_interval_ms:
-            raise SettingError(f"transaction.timeout.ms={timeout_ms} must be greater than commit.interval.ms={self.commit_interval_ms}")
+            problem = f"transaction.timeout.ms={timeout_ms} must be greater than commit.interval.ms={self.commit_interval_ms}"
+            raise SettingError(f"{problem}, so lower the interval. {AT_LEAST_ONCE_REMEDY}")
         for consumer in (self.main_consumer("", 1), self.changelog_consumer("restore", ""), self.changelog_consumer("global", "")):
             _checked(CONSUMER_SETTINGS, consumer)
 
@@ -252,17 +258,24 @@ class StreamsSettings:
         fixed |= {"enable.auto.commit": False, "allow.auto.create.topics": False}
         fixed |= {"partition.assignment.strategy": None, "group.protocol": None}
         if self.is_exactly_once:
-            fixed["isolation.level"] = "read_committed"
-        return _with_fixed({"client.id": client_id} | found, fixed)
+            _check_transactional(found, "isolation.level", "read_committed")
+        return _with_fixed({"client.id": client_id, "isolation.level": "read_committed"} | found, fixed)
 
     def producer(self, client_id: str, transactional_id: str) -> dict[str, object]:
         """The settings of the producer. `transactional_id` is used only with exactly_once_v2."""
         defaults: dict[str, object] = {"client.id": client_id, "linger.ms": 100, "batch.size": 262_144}
         fixed: dict[str, object] = {"transactional.id": None}
         if self.is_exactly_once:
-            defaults |= {"transaction.timeout.ms": 10_000, "delivery.timeout.ms": _INT32_MAX}
+            _check_transactional(self._client("producer."), "enable.idempotence", "true")
+            _check_transactional(self._client("producer."), "acks", "all", "-1")
+            defaults |= {"transaction.timeout.ms": self._transaction_timeout_ms(), "delivery.timeout.ms": _INT32_MAX}
             fixed = {"transactional.id": transactional_id, "enable.idempotence": True}
         return _with_fixed(defaults | self._client("producer."), fixed)
+
+    def _transaction_timeout_ms(self) -> int:
+        """A transaction can stay open for a whole commit interval."""
+        extra_ms = max(self.commit_interval_ms - _TRANSACTION_TIMEOUT_MS // 2, 0)
+        return min(_TRANSACTION_TIMEOUT_MS + 2 * extra_ms, LONG_TRANSACTION_MS)
 
     def admin(self, client_id: str) -> dict[str, object]:
         """The settings of the admin client."""
@@ -316,6 +329,11 @@ def _handler(name: str, given: object) -> ErrorHandler:
         return error_handler(name, given)
     except StreamsError as error:
         raise SettingError(str(error)) from None
+
+
+def _check_transactional(found: Mapping[str, object], name: str, *allowed: str) -> None:
+    if name in found and given_text(name, found[name]).lower() not in allowed:
+        raise SettingError(f"exactly-once processing needs {name}={allowed[0]}, so remove {name}={found[name]}. {AT_LEAST_ONCE_REMEDY}")
 
 
 def _with_fixed(found: dict[str, object], fixed: Mapping[str, object]) -> dict[str, object]:

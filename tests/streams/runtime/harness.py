@@ -8,6 +8,8 @@ from odradek.streams import Streams
 from tests.support.polling import until
 
 EXACTLY_ONCE = {"processing.guarantee": "exactly_once_v2"}
+# Removes the guarantee and the commit interval that `Harness.settings` sets.
+DEFAULTS = {"processing.guarantee": None, "commit.interval.ms": None}
 
 
 def in_loop(test):
@@ -46,6 +48,7 @@ class Harness:
         return {
             "bootstrap.servers": self.bootstrap,
             "state.dir": str(self.directory),
+            "processing.guarantee": "at_least_once",
             "commit.interval.ms": 50,
             "heartbeat.interval.ms": 100,
             "fetch.max.wait.ms": 100,

@@ -31,7 +31,7 @@ async def accept_future_timestamps(kafka, ahead_ms):
         await until(is_applied)
 
 
-@pytest.mark.parametrize("settings", [{}, EXACTLY_ONCE], ids=["default", "exactly-once"])
+@pytest.mark.parametrize("settings", [{}, EXACTLY_ONCE], ids=["at-least-once", "exactly-once"])
 @pytest.mark.parametrize("has_backlog", [False, True], ids=["state", "backlog"])
 @in_loop
 async def test_counts_continue_when_they_are_from_before_a_step_back(cluster, tmp_path, caplog, settings, has_backlog):

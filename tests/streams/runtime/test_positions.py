@@ -62,7 +62,9 @@ async def follow(kafka, command):
     assert ran.code == 0, ran.err
 
 
-@pytest.mark.parametrize("settings", [{}, EXACTLY_ONCE, {"group.protocol": "streams"}], ids=["default", "exactly-once", "streams-group"])
+@pytest.mark.parametrize(
+    "settings", [{}, EXACTLY_ONCE, {"group.protocol": "streams"}], ids=["at-least-once", "exactly-once", "streams-group"]
+)
 @in_loop
 async def test_application_continues_exactly_after_its_offsets_have_expired(kafka, settings):
     await kafka.create()

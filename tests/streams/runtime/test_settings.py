@@ -26,8 +26,11 @@ EXACTLY_ONCE = {"processing.guarantee": "exactly_once_v2"}
         ({"group.id": "other"}, "controls this client setting"),
         ({"transactional.id": "mine"}, "controls this client setting"),
         ({"restore.consumer.auto.offset.reset": "latest"}, "controls this client setting"),
-        (EXACTLY_ONCE | {"consumer.isolation.level": "read_uncommitted"}, "controls this client setting"),
-        (EXACTLY_ONCE | {"commit.interval.ms": 20_000}, "must be greater than commit.interval.ms"),
+        ({"consumer.isolation.level": "read_uncommitted"}, "needs isolation.level=read_committed.*at_least_once"),
+        ({"acks": 1}, "needs acks=all.*at_least_once"),
+        ({"producer.enable.idempotence": False}, "needs enable.idempotence=true.*at_least_once"),
+        ({"commit.interval.ms": 20_000, "transaction.timeout.ms": 10_000}, "must be greater than commit.interval.ms"),
+        ({"commit.interval.ms": 3_600_000}, "must be greater than commit.interval.ms.*at_least_once"),
         (EXACTLY_ONCE | {"transaction.timeout.ms": "soon"}, "transaction.timeout.ms"),
         ({"consumer.max.poll.records": 0}, "max.poll.records"),
         ({"application.id": "other"}, "contradicts"),
@@ -57,6 +60,11 @@ def test_prefixes_select_clients():
 def test_the_transaction_timeout_reaches_the_producer(name):
     settings = StreamsSettings("shop", EXACTLY_ONCE | {name: 90_000, "commit.interval.ms": 20_000})
     assert settings.producer("c", "t")["transaction.timeout.ms"] == 90_000
+
+
+@pytest.mark.parametrize(("interval_ms", "timeout_ms"), [(None, 10_000), (5_000, 10_000), (30_000, 60_000), (600_000, 900_000)])
+def test_the_transaction_timeout_follows_a_long_commit_interval(interval_ms, timeout_ms):
+    assert StreamsSettings("shop", {"commit.interval.ms": interval_ms}).producer("c", "t")["transaction.timeout.ms"] == timeout_ms
 
 
 def test_instances_that_share_state_dir_get_separate_directories_and_find_them_again(tmp_path):

@@ -140,7 +140,7 @@ class Shop:
             "query.listener": str(self._addresses.streams_port),
             "state.dir": str(self._directory / "streams"),
         }
-        app = Streams.exactly_once("shop", settings=settings)
+        app = Streams("shop", settings=settings)
         orders = app.stream("orders", value=self._serde)
         spend = orders.group_by_key().aggregate(lambda: 0, lambda order, total: total + order.cents, "spend")
         spend.to_stream().map_values(lambda cents: {"cents": cents}).to("customer-spend")

@@ -166,7 +166,7 @@ class Table(TableJoins[K, V]):
         return stream
 
     def to(self, topic: str, *, key: AnySerde = None, value: AnySerde = None, partitioner: Partitioner | None = None) -> None:
-        """Write the updates to a topic. This is short for `to_stream().to(...)`."""
+        """Write the updates to a topic. This is short for `to_stream().to(...)`. A missing topic is created with compaction."""
         self.to_stream().to(topic, key=key, value=value, partitioner=partitioner)
 
     @overload

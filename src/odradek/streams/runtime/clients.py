@@ -56,7 +56,8 @@ class Environment:
     # Whether the application reports its results as wrong after an input was recreated, or retention has overtaken a running
     # task. Otherwise the runtime stops it.
     reports_lost_input: bool = False
-    # Whether the program is compared with its deployed state, and takes over its generated names. SQL checks its own plans instead.
+    # Whether the program is compared with its deployed state, and takes over its generated names. The runtime then also checks its ACLs,
+    # prepares its output topics and realigns its input. SQL does all that for its own plans.
     compares_program: bool = False
 
     def now_ms(self) -> int:

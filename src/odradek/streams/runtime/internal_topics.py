@@ -166,7 +166,8 @@ class InternalTopics:
         topics = (await self._admin.describe_topics(None if names is None else sorted(names))).topics
         for name, topic in topics.items():
             if topic.error_code in (ErrorCode.TOPIC_AUTHORIZATION_FAILED, ErrorCode.INVALID_TOPIC_EXCEPTION):
-                raise AssignmentError(f"the topic {name} cannot be used: {BrokerError(topic.error_code)}", topics=[name])
+                error = BrokerError(topic.error_code)
+                raise AssignmentError(f"the topic {name} cannot be used: {error}", topics=[name]) from error
         return {name: len(topic.partitions) for name, topic in topics.items() if topic.partitions and not topic.is_internal}
 
 

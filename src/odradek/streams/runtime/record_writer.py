@@ -41,13 +41,11 @@ from odradek.streams.runtime.group.write_lease import WriteLease
 from odradek.streams.runtime.oversized_records import size_of, too_large
 from odradek.streams.runtime.state.retention_markers import RetentionMarkers
 from odradek.streams.runtime.status import WorkerCounters
-from odradek.streams.settings import POLL_MS
+from odradek.streams.settings import LONG_TRANSACTION_MS, POLL_MS
 from odradek.streams.stores.store import StoreSpec
 
 # How long a producer that is replaced or closed may take to abort its transaction.
 _CLOSE_S: Final = 5.0
-# The default of the broker's `transaction.max.timeout.ms`.
-LONG_TRANSACTION_MS: Final = 900_000
 _HELD_CHANGES_MAX: Final = 10_000
 # The broker's errors that concern a record itself. After any other error, the same record can succeed later.
 _RECORD_ERRORS: Final = frozenset(

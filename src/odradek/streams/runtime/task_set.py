@@ -51,7 +51,9 @@ from odradek.streams.watermarks.task_progress import TaskProgress
 
 log = logging.getLogger("odradek.streams")
 
-_REPEATED: Final = "Aggregates can count them twice, and tables can keep stale rows; processing.guarantee=exactly_once_v2 prevents that"
+_REPEATED: Final = (
+    "Aggregates can count them twice, and tables can keep stale rows; processing.guarantee=exactly_once_v2 prevents that"
+)
 _RECOMPUTE_HELP: Final = "reset the application to compute the results again"
 
 

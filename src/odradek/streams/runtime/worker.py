@@ -14,7 +14,7 @@ from copy import copy
 from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
-from odradek.client import AdminClient, BrokerError, ClientError, TopicPartition
+from odradek.client import AdminClient, BrokerError, ClientError, OperationTimedOut, TopicPartition
 from odradek.client.connection.avoided_brokers import sharing_avoided_brokers
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.services.core.progress import PartPositions
@@ -24,8 +24,9 @@ from odradek.streams.backends.snapshots import Snapshots
 from odradek.streams.processors.pacer import Pacer
 from odradek.streams.processors.timestamps import BROKER_MAX_AHEAD_MS
 from odradek.streams.runtime.background_tasks import BackgroundTasks, cancel_and_wait
+from odradek.streams.runtime.checks.access_check import check_topic_access
 from odradek.streams.runtime.checks.history_guard import HistoryGuard, WritesLost
-from odradek.streams.runtime.checks.sink_check import check_sinks
+from odradek.streams.runtime.checks.sink_check import check_sinks, create_table_outputs
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.cohort import CohortMember
 from odradek.streams.runtime.commits.cohort_commits import CohortCommits
@@ -64,7 +65,7 @@ from odradek.streams.runtime.task_set import TaskSet
 from odradek.streams.runtime.task_thread import TaskThread
 from odradek.streams.runtime.watermark_exchange import WatermarkExchange
 from odradek.streams.runtime.worker_input import WorkerInput
-from odradek.streams.settings import GROUP_PROTOCOL, POLL_MS, TASK_TIMEOUT_MS, UNCAUGHT_RESPONSE
+from odradek.streams.settings import AT_LEAST_ONCE_REMEDY, GROUP_PROTOCOL, POLL_MS, TASK_TIMEOUT_MS, UNCAUGHT_RESPONSE
 from odradek.streams.stores.store import StateStore
 from odradek.streams.topology.topology import Topology
 
@@ -202,10 +203,11 @@ class Worker:
         stack.push_async_callback(self._stop_restoring)
         if self._subtopologies:
             await positions.check_start()
+            if self._clients.environment.compares_program:
+                await self._check_access(admin)
             await self._membership.start()
             await positions.open()
-            sinks = {topic for part in self._factory.parts.values() for topic in part.sink_topics}
-            await check_sinks(admin, self._settings, sinks - self._repartition_topics)
+            await check_sinks(admin, self._settings, self.topology)
             if self._clients.environment.uses_threads:
                 guard = StallGuard(self._clients, self._membership, self._current.interrupt)
                 guard.start()
@@ -254,6 +256,19 @@ class Worker:
         self._background.spawn(stack, self._tasks.growth_guard.run(topics))
         self._background.spawn(stack, purge_repartition_topics(self._clients, admin, self._tasks))
         self._background.spawn(stack, remove_unused_state(self._clients, self._directory, self._tasks))
+
+    async def _check_access(self, admin: AdminClient) -> None:
+        """A worker that cannot commit must not join the group, where it would take tasks from the others."""
+        await create_table_outputs(admin, self._settings, self.topology)
+        await check_topic_access(admin, self.topology, self._settings)
+        try:
+            if self._settings.is_exactly_once:
+                await self._writer.start()
+        except OperationTimedOut as error:
+            raise OperationTimedOut(
+                f"transactions are not available: {error}. A cluster with fewer than three brokers needs lower values of "
+                f"transaction.state.log.replication.factor and transaction.state.log.min.isr. {AT_LEAST_ONCE_REMEDY}"
+            ) from error
 
     def _build_committer(self, positions: PositionTopic) -> None:
         settings, environment = self._settings, self._clients.environment

@@ -11,6 +11,7 @@ from odradek.base.errors import Misuse
 from odradek.client import ClientError
 from odradek.streams.assignment.partitions import AssignmentError
 from odradek.streams.errors import PositionLost
+from odradek.streams.runtime.checks.access_check import access_denied
 from odradek.streams.runtime.checks.deployment_check import DeploymentCheck
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.group.membership import ShutdownRequested
@@ -77,6 +78,8 @@ class WorkerSupervisor:
                         self._worker = self._new_worker(topology)
                 return await self._worker.run()
             except Exception as error:
+                if self._clients.environment.compares_program and (denial := access_denied(error, self._topology, settings)):
+                    raise denial from error
                 if self._worker.has_started:
                     if not self._is_replaceable or self._is_stopping or isinstance(error, _FINAL_ERRORS):
                         raise

@@ -34,8 +34,6 @@ class VersionedSpec(StoreSpec):
     has_retention = True
 
     history_ms: int
-    # Whether the changelog has only accepted writes, unlike one that Java may have written. An old record can then be a key's latest.
-    restores_all: bool = False
 
     def open(self, context: StoreContext) -> VersionedStore[Any, Any]:
         return VersionedStore(self, context)
@@ -62,7 +60,6 @@ class VersionedStore(StateStore, Generic[K, V]):
     def __init__(self, spec: VersionedSpec, context: StoreContext) -> None:
         super().__init__(spec.name)
         self._context, self._backend, self._history_ms = context, context.backend, spec.history_ms
-        self._restores_all = spec.restores_all
         keys, values = context.serde_use(is_key=True), context.serde_use(is_key=False)
         self.encode_key, self._decode_key = spec.key_serde.encoder(keys), spec.key_serde.decoder(keys)
         self._encode, self._decode = spec.value_serde.encoder(values), spec.value_serde.decoder(values)
@@ -71,6 +68,8 @@ class VersionedStore(StateStore, Generic[K, V]):
         self._stream_time: int = -1 if stored is None else _TIME.unpack(stored)[0]
         self._saved_stream_time = self._stream_time
         self._next_expiry = 0
+        # Restoration has expired the versions before this time.
+        self._restored_start = 0
 
     def get(self, key: K, as_of: int | None = None) -> V | None:
         """Return the latest value, or the one that was valid at `as_of`."""
@@ -143,7 +142,10 @@ class VersionedStore(StateStore, Generic[K, V]):
         if data is None and value is not None:
             data = self._encode(value)
         self._context.log(key_bytes, data, timestamp)
-        return self._insert(key_bytes, data, timestamp)
+        is_latest = self._insert(key_bytes, data, timestamp)
+        if self._advance_time(timestamp):
+            self._expire(0, keeps_tombstones=False)
+        return is_latest
 
     def _history_start(self) -> int:
         return min(self._stream_time, self.time_limit) - self._history_ms
@@ -165,21 +167,27 @@ class VersionedStore(StateStore, Generic[K, V]):
             # The value replaces a tombstone with the same timestamp, if there is one.
             backend.put(entry, None)
         backend.put(_SUPERSEDED + _TIME.pack(timestamp) + key, b"")
-        if timestamp > self._stream_time:
-            self._stream_time = timestamp
-            if timestamp >= self._next_expiry:
-                self._expire()
         return valid_to is None
 
-    def _expire(self) -> None:
+    def _advance_time(self, timestamp: int) -> bool:
+        """Return whether an expiry is due."""
+        is_due = timestamp > self._stream_time and timestamp >= self._next_expiry
+        self._stream_time = max(self._stream_time, timestamp)
+        return is_due
+
+    def _expire(self, start: int, *, keeps_tombstones: bool) -> None:
         """For each write that has left the history retention, delete the versions before it, and the write itself if it is a tombstone."""
         self._next_expiry = self._stream_time + max(self._history_ms // 4, _EXPIRY_INTERVAL_MS_MIN)
-        backend, end = self._backend, _SUPERSEDED + _TIME.pack(max(0, self._history_start()))
-        for index_key, _ in iterate(backend, _SUPERSEDED, end):
+        backend, end = self._backend, _SUPERSEDED + _TIME.pack(max(start, self._history_start()))
+        for index_key, _ in iterate(backend, _SUPERSEDED + _TIME.pack(start), end):
             prefix = _history_prefix(index_key[9:])
             entry = prefix + index_key[1:9]
-            backend.delete_range(prefix, entry + b"\0" if backend.get(entry) == _TOMBSTONE else entry)
-        backend.delete_range(_SUPERSEDED, end)
+            is_tombstone = backend.get(entry) == _TOMBSTONE
+            backend.delete_range(prefix, entry + b"\0" if is_tombstone and not keeps_tombstones else entry)
+            if keeps_tombstones and not is_tombstone:
+                backend.put(index_key, None)
+        if not keeps_tombstones:
+            backend.delete_range(_SUPERSEDED, end)
 
     def forward_on_flush(self, listener: FlushListener, sends_old: bool) -> bool:
         return False
@@ -188,10 +196,20 @@ class VersionedStore(StateStore, Generic[K, V]):
         return self.encode_key(key)
 
     def restore(self, records: Iterable[RawRecord]) -> None:
+        """A write that was accepted under an earlier watermark can be older than the history, and still be its key's latest version.
+
+        So every record applies, and the tombstones that such a record could undo stay until the next write expires them. Only with
+        Java's rule is an old record one that Java has logged and rejected.
+        """
+        follows_java = self._context.follows_java
         for record in records:
             timestamp = record.timestamp_ms
-            if record.key is not None and timestamp >= (0 if self._restores_all else max(0, self._history_start())):
-                self._insert(record.key, record.value, timestamp)
+            if record.key is None or timestamp < (max(0, self._history_start()) if follows_java else 0):
+                continue
+            self._insert(record.key, record.value, timestamp)
+            if self._advance_time(timestamp):
+                self._expire(self._restored_start, keeps_tombstones=not follows_java)
+                self._restored_start = max(self._restored_start, self._history_start())
         self._latest.invalidate()
         self.flush()
 

@@ -69,7 +69,6 @@ def ordered_join(assembly: Assembly, step: Join, left: StreamFlow, updates: Stre
         value_serde=StateSerde(updates.layout),
         is_queryable=False,
         history_ms=_HISTORY_MS,
-        restores_all=True,
     )
     buffer = GraceBufferSpec(
         name=f"{step.id}-Buffer", key_serde=key_serde, value_serde=StateSerde(left.layout), is_queryable=False, grace_ms=0

@@ -23,8 +23,8 @@ from odradek.sql.language.catalog.model import WINDOW_COLUMNS, Source
 from odradek.streams import Serde, Streams
 from odradek.streams.processors.node import NodeContext, Process
 from odradek.streams.records import RawRecord
-from odradek.streams.runtime.record_writer import LONG_TRANSACTION_MS
 from odradek.streams.serdes.primitives import BYTES
+from odradek.streams.settings import LONG_TRANSACTION_MS
 from odradek.streams.stores.indexed import IndexedSpec
 from odradek.streams.topology.nodes import ProcessorNode, SinkNode, SourceNode
 from odradek.streams.topology.topology import Topology

@@ -33,8 +33,7 @@ from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.settings import VIEW_SETTINGS, SqlSettings, is_producer_setting
 from odradek.sql.runtime.server.state import Deployment
 from odradek.streams.assignment.task_id import HostInfo
-from odradek.streams.runtime.record_writer import LONG_TRANSACTION_MS
-from odradek.streams.settings import StreamsSettings
+from odradek.streams.settings import LONG_TRANSACTION_MS, StreamsSettings
 
 log = logging.getLogger("odradek.sql")
 

@@ -255,6 +255,8 @@ _STREAMS_DEFAULTS: Final = {
     "bootstrap.servers": "127.0.0.1:9092",
     "auto.offset.reset": "latest",
     "isolation.level": "read_committed",
+    # A new query records its guarantee, so this applies to the stored queries that have none, and to push queries.
+    "processing.guarantee": "at_least_once",
     # A server that was killed blocks its partitions for this long.
     "session.timeout.ms": "10000",
     "heartbeat.interval.ms": "1000",
@@ -387,7 +389,7 @@ class SqlSettings:
             if one.effect not in (INERT, REFUSED)
         }
         values |= self.functions | {_REGISTRY_PREFIX + name: text for name, text in self.registry.items()}
-        values |= {_STREAMS_PREFIX + name: text for name, text in self.streams.items()}
+        values |= {_STREAMS_PREFIX + name: text for name, text in self.streams.items() if name != GUARANTEE or name in self.given}
         return {name: text and hidden(name, text) for name, text in sorted(values.items())}
 
 

@@ -261,9 +261,7 @@ def _streams_properties(change: Change, environment: Environment) -> dict[str, s
     if environment.query_defaults is not None and RUNS_EXACTLY_ONCE not in environment.query_defaults:
         return properties
     try:
-        producer = SqlSettings(change.settings.given | EXACTLY_ONCE).validated_streams.producer("sql", "sql")
-        if str(producer.get("acks", "all")).lower() not in ("all", "-1"):
-            raise SettingError(f"transactions need acks=all, not {producer['acks']}")
+        SqlSettings(change.settings.given | EXACTLY_ONCE)
     except SettingError as error:
         hint = f"Remove that setting. Or, to accept duplicates after a crash, run SET '{GUARANTEE}' = 'at_least_once'; first."
         raise SqlError(f"The query cannot run exactly once: {error}", hint=hint) from None
