@@ -194,15 +194,15 @@ groups:
         annotations:
           summary: "The workers of {{ $labels.group }} have set records aside."
           description: "`odradek dlq list` counts them, and `odradek dlq errors` has the causes."
-      - alert: OdradekShareGroupDiscardsRecords
+      - alert: OdradekShareGroupSkipsRecords
         # The counter has no sample until its first increase.
         expr: >-
           sum by (job, group) (
-            odradek_share_discarded_records_total unless odradek_share_discarded_records_total == odradek_share_discarded_records_total offset 1h)
+            odradek_share_skipped_offsets_total unless odradek_share_skipped_offsets_total == odradek_share_skipped_offsets_total offset 1h)
         labels: {severity: warning}
         annotations:
-          summary: "The share group {{ $labels.group }} has archived rejected or failed records without a dead letter queue."
-          description: "`odradek group describe` counts them by partition. Set the group's errors.deadletterqueue.topic.name to keep such records."
+          summary: "Jobs of the share group {{ $labels.group }} were deleted before it had finished them."
+          description: "`odradek group describe` counts them by partition. Add workers, or raise the topic's retention."
       - alert: OdradekSourceStale
         expr: odradek_sql_source_staleness_seconds > odradek_sql_source_staleness_limit_seconds
         for: 1m

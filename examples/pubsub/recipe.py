@@ -22,7 +22,6 @@ def acknowledgement_retry_and_dead_letters(kafka):
     """Order 1 fails once, order 2 always fails, and order 3 is rejected."""
     kafka.run("topic", "create", "dlq.orders", "--partitions", 1, "--set", "errors.deadletterqueue.group.enable=true")
     settings = (
-        "share.auto.offset.reset=earliest",
         "share.redelivery.backoff.ms=500",
         "share.delivery.count.limit=3",
         "errors.deadletterqueue.topic.name=dlq.orders",

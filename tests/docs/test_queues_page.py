@@ -12,13 +12,11 @@ from tests.docs.test_client_page import EXAMPLE, run
 def test_examples_of_the_queues_page_run(capfd):
     page = guide_and_reference("queues.md")
     lines = "".join(fenced_blocks(page, "sh")).splitlines()
-    create, configure, *later_commands, consume = (shlex.split(line)[1:] for line in lines)
+    create, *later_commands, consume = (shlex.split(line)[1:] for line in lines)
 
     with Kafka({"share.coordinator.state.topic.num.partitions": 1}) as kafka, Producer(kafka.bootstrap) as producer:
         assert main([*create, "-b", kafka.bootstrap]) == 0
         producer.send_many("emails", ["first", "last"])
-        for group in ("mailers", "auditors"):
-            assert main([group if word == "mailers" else word for word in configure] + ["-b", kafka.bootstrap]) == 0
         printed = [run(example.replace("127.0.0.1:9092", kafka.bootstrap)) for example in EXAMPLE.findall(page)[:2]]
         for command in later_commands:
             assert main([*command, "-b", kafka.bootstrap]) == 0

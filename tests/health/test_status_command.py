@@ -113,6 +113,7 @@ def test_healthy_platform_has_one_line_for_each_part(serve):
             "views       ok       1 running, at most 1.0 s behind",
             "sinks       ok       1 running, at most 2.0 s behind",
             "groups      -        none",
+            "queues      -        none",
             "",
             "The cluster is healthy",
         ],

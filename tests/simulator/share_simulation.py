@@ -2,7 +2,8 @@
 
     python -m tests.simulator.simulate --scenario share --seeds 20
 
-Every fourth seed uses tiered storage, and every other one a redelivery backoff. `checkers/share_history.py` has the guarantees.
+Every fourth seed uses tiered storage, and every other one a redelivery backoff. Every third names its DLQ, and the brokers create that of
+the others. `checkers/share_history.py` has the guarantees.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from contextlib import suppress
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import Uuid
+from odradek.base.share_dlq_names import share_dlq_name
 from odradek.config.resource_type import ResourceType
 from odradek.protocol.messages.create_topics import CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse
 from odradek.protocol.messages.fetch import FetchPartition, FetchRequest, FetchResponse, FetchTopic
@@ -37,7 +39,7 @@ from tests.simulator.machine.world import World
 from tests.simulator.record_simulation import Outcome, run_scenario
 from tests.simulator.tiered_storage import SEGMENT_BYTES_OF_TRANSACTIONS, TieredStorageScene, topic_settings
 
-DEAD_LETTER_TOPIC = "dlq.jobs"
+NAMED_DLQ = "dlq.jobs"
 PARTITIONS = 2
 CONSUMERS_PER_PARTITION = 2
 DELIVERY_COUNT_LIMIT = 3
@@ -68,6 +70,7 @@ class _Run:
         self._tiered = TieredStorageScene(world, self._scene) if plan.is_tiered else None
         self._history = ShareHistory(DELIVERY_COUNT_LIMIT)
         self._admin = self._scene.client("admin")
+        self._dlq = NAMED_DLQ if seed % 3 == 2 else share_dlq_name(GROUP, TOPIC)
         self._dead_letters_end = 0
 
     def outcome(self) -> Outcome:
@@ -106,17 +109,16 @@ class _Run:
         of_topic = topic_settings(self._rng, SEGMENT_BYTES_OF_TRANSACTIONS) if self._plan.is_tiered else {}
         topics = [
             CreatableTopic(TOPIC, PARTITIONS, 3, configs=[CreatableTopicConfig(*it) for it in of_topic.items()]),
-            CreatableTopic(DEAD_LETTER_TOPIC, 1, 3, configs=[CreatableTopicConfig("errors.deadletterqueue.group.enable", "true")]),
+            CreatableTopic(NAMED_DLQ, 1, 3, configs=[CreatableTopicConfig("errors.deadletterqueue.group.enable", "true")]),
         ]
         of_group = {
-            "share.auto.offset.reset": "earliest",
             "share.record.lock.duration.ms": str(LOCK_MS),
             "share.delivery.count.limit": str(DELIVERY_COUNT_LIMIT),
             "share.partition.max.record.locks": "100",
             "share.redelivery.backoff.ms": str(self._world.seed % 2 * 200),
-            "errors.deadletterqueue.topic.name": DEAD_LETTER_TOPIC,
-            "errors.deadletterqueue.copy.record.enable": "true",
         }
+        if self._dlq == NAMED_DLQ:
+            of_group |= {"errors.deadletterqueue.topic.name": NAMED_DLQ, "errors.deadletterqueue.copy.record.enable": "true"}
         group = AlterConfigsResource(ResourceType.GROUP, GROUP, [AlterableConfig(name, 0, value) for name, value in of_group.items()])
         epoch = 0
         while True:
@@ -156,7 +158,7 @@ class _Run:
     async def _read_dead_letters(self) -> None:
         wanted = FetchPartition(partition=0, fetch_offset=self._dead_letters_end, partition_max_bytes=1 << 20)
         with suppress(NoResponse):
-            request = FetchRequest(topics=[FetchTopic(topic=DEAD_LETTER_TOPIC, partitions=[wanted])])
+            request = FetchRequest(topics=[FetchTopic(topic=self._dlq, partitions=[wanted])])
             data = bytes((await self._admin.request(request, FetchResponse, 12)).responses[0].partitions[0].records or b"")
             for record in (record for position, _ in iterate_batches(data) for record in decode_records(data, position)):
                 headers = {key: value or b"" for key, value in record.headers}

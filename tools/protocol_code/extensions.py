@@ -22,10 +22,11 @@ EXTENSIONS: Final[dict[str, tuple[str, int, str | None, tuple[str, ...]]]] = {
     "HasExtensions": ("bool", 23_000, None, ("ShareFetchRequest", "ShareFetchResponse")),
     # The released records never reached the application, so their delivery does not count.
     "IsUnseen": ("bool", 23_001, None, (f"ShareFetchRequest.{_ACKNOWLEDGEMENT}", f"ShareAcknowledgeRequest.{_ACKNOWLEDGEMENT}")),
-    # The records that a share partition has archived without a dead letter queue, since its state was initialized.
-    "DiscardedCount": (
+    # The tags 23,002 to 23,004 are taken: stored share state and older nodes still have them.
+    # The offsets that were deleted before a share partition had finished them. `protocol/share_gaps.py` has the format.
+    "GapSummary": (
         "int64",
-        23_002,
+        23_009,
         None,
         (
             "WriteShareGroupStateRequest.Topics.Partitions",
@@ -35,8 +36,8 @@ EXTENSIONS: Final[dict[str, tuple[str, int, str | None, tuple[str, ...]]]] = {
             "ShareUpdateValue",
         ),
     ),
-    "IncludeDiscarded": ("bool", 23_003, None, ("DescribeShareGroupOffsetsRequest",)),
-    "Discarded": ("int64", 23_004, "-1", ("DescribeShareGroupOffsetsResponse.Groups.Topics.Partitions",)),
+    "IncludeGaps": ("bool", 23_010, None, ("DescribeShareGroupOffsetsRequest",)),
+    "Gaps": ("int64", 23_011, "-1", ("DescribeShareGroupOffsetsResponse.Groups.Topics.Partitions",)),
     # The client has kept the records from the first offset up to the end offset, which it received in this leader epoch. If the epoch is
     # still `RecordsLeaderEpoch` and the range has the first acquired offset, the response omits the batches below the end offset.
     "CachedFirstOffset": ("int64", 23_005, None, ("ShareFetchRequest.Topics.Partitions",)),

@@ -21,6 +21,7 @@ from odradek.health.connectors import check_connectors
 from odradek.health.groups import check_groups
 from odradek.health.history import History
 from odradek.health.nodes import check_nodes
+from odradek.health.queues import check_queues
 from odradek.health.readings import Locator, Readings
 from odradek.health.relations import check_sinks, check_sources, check_views
 from odradek.health.sample import Sample
@@ -42,6 +43,7 @@ CHECKS: Final[Mapping[str, Check]] = {
     "views": check_views,
     "sinks": check_sinks,
     "groups": check_groups,
+    "queues": check_queues,
 }
 # With the start of the interpreter, `odradek status` then answers within two seconds.
 TIMEOUT_MS_DEFAULT: Final = 1_300

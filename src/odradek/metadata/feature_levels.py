@@ -19,6 +19,9 @@ GROUP_VERSION = "group.version"
 ELIGIBLE_LEADER_REPLICAS_VERSION = "eligible.leader.replicas.version"
 SHARE_VERSION = "share.version"
 STREAMS_VERSION = "streams.version"
+# Only in a broker's registration, and never finalized: the broker applies a source topic's ACLs to a share group's automatic DLQ, and
+# can store a retry of its jobs. Apache Kafka and older releases cannot.
+SHARE_DLQ_SUPPORT = "odradek.share.dlq"
 
 METADATA_VERSION_MINIMUM = 7
 METADATA_VERSION_LATEST = 33

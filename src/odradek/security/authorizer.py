@@ -4,6 +4,9 @@ An ACL applies to a resource by its exact name, by a prefix, or by the literal n
 operations imply a weaker one, but only in allow ACLs: denying Read does not deny Describe. If no ACL applies to a resource,
 `allow.everyone.if.no.acl.found` decides.
 
+Unlike in Kafka, a share group's automatic DLQ has the permissions of its source topic, and brokers may write to it. An ACL that matches
+the DLQ's own name can deny access, but never allows it.
+
 A decision never scans the ACLs. It takes one lookup for the exact name, one for `*`, and one for each distinct prefix length.
 An ACL's host is an address, a CIDR range or `*`.
 """
@@ -16,7 +19,9 @@ from typing import Final, final
 
 from odradek.base.errors import Misuse
 from odradek.base.quick_dataclass import dataclass
-from odradek.security.acl import WILDCARD, Acl, AclOperation, PatternType, Permission, ResourceKind
+from odradek.base.share_dlq_names import PREFIX as DLQ_PREFIX
+from odradek.base.share_dlq_names import source_of
+from odradek.security.acl import CLUSTER_NAME, WILDCARD, Acl, AclOperation, PatternType, Permission, ResourceKind
 from odradek.security.host_ranges import HostRanges
 
 EVERYBODY: Final = "User:*"
@@ -98,6 +103,19 @@ class Authorizer:
         """Decide whether a principal may perform an operation on a resource."""
         if principal in self._super_users:
             return SUPER_USER
+        verdict = self._verdict_by_name(principal, host, operation, resource, name)
+        source = source_of(name) if name.startswith(DLQ_PREFIX) and resource is ResourceKind.TOPIC else None
+        is_denied_by_name = not verdict.is_allowed and verdict.entry is not None
+        return verdict if source is None or is_denied_by_name else self._share_dlq_verdict(principal, host, operation, source)
+
+    def _share_dlq_verdict(self, principal: str, host: str, operation: AclOperation, source: str) -> Verdict:
+        if operation is AclOperation.WRITE:
+            as_broker = self._verdict_by_name(principal, host, AclOperation.CLUSTER_ACTION, ResourceKind.CLUSTER, CLUSTER_NAME)
+            if as_broker.is_allowed and as_broker.entry is not None:
+                return as_broker
+        return self.verdict(principal, host, operation, ResourceKind.TOPIC, source) if source else _NONE_ALLOWS
+
+    def _verdict_by_name(self, principal: str, host: str, operation: AclOperation, resource: ResourceKind, name: str) -> Verdict:
         entries = self._by_resource.get(resource)
         if entries is None:
             return self._without_entries

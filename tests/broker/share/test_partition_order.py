@@ -7,7 +7,6 @@ from odradek.protocol.messages import share_acknowledge, share_fetch
 from odradek.protocol.messages.produce import PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData
 from odradek.records.builder import encode_batch
 from odradek.records.record import Record
-from tests.broker.share.test_share_fetch import make  # noqa: F401
 from tests.broker.share_state.share_wire import ShareWire
 
 PARTITIONS = range(4)
@@ -15,7 +14,7 @@ ROUNDS = 3
 
 
 @pytest.mark.parametrize("acknowledges_separately", [False, True])
-def test_every_partition_with_a_backlog_gets_its_turn(make, acknowledges_separately):  # noqa: F811
+def test_every_partition_with_a_backlog_gets_its_turn(make, acknowledges_separately):
     queue = make()
     queue.kafka.create_topic("wide", partitions=len(PARTITIONS))
     wire = ShareWire(queue.kafka.bootstrap, "workers", "wide")

@@ -8,12 +8,12 @@ from odradek.base.error_codes import ErrorCode
 from odradek.broker.share.acknowledgements import ACCEPT
 from odradek.broker.share_state import rpcs
 from odradek.broker.share_state.persister import StatePersister
-from tests.broker.share.test_share_fetch import Member, make  # noqa: F401
+from tests.broker.share.test_share_fetch import Member
 from tests.support.polling import wait_until
 
 
 @pytest.mark.parametrize("change", ["reset_offsets", "delete_offsets", "delete_group"])
-def test_new_member_gets_the_new_state_although_an_old_session_is_open(make, change):  # noqa: F811
+def test_new_member_gets_the_new_state_although_an_old_session_is_open(make, change):
     queue = make()
     queue.produce(b"0", b"1", b"2")
     old = Member(queue, "first")
@@ -33,7 +33,7 @@ def test_new_member_gets_the_new_state_although_an_old_session_is_open(make, cha
     assert (delivered or wait_until(new.poll))[0][0] == 0
 
 
-def test_new_session_does_not_end_the_locks_of_other_members(make):  # noqa: F811
+def test_new_session_does_not_end_the_locks_of_other_members(make):
     queue = make()
     queue.produce(b"0")
     old = Member(queue, "first")
@@ -44,7 +44,7 @@ def test_new_session_does_not_end_the_locks_of_other_members(make):  # noqa: F81
     assert new.poll() == new.poll() == old.poll((0, 0, ACCEPT)) == []
 
 
-def test_new_member_gets_no_records_that_a_reset_has_skipped(make):  # noqa: F811
+def test_new_member_gets_no_records_that_a_reset_has_skipped(make):
     queue = make()
     assert Member(queue, "first").poll() == []
     queue.wire.heartbeat("first", -1)
@@ -56,7 +56,7 @@ def test_new_member_gets_no_records_that_a_reset_has_skipped(make):  # noqa: F81
     assert wait_until(Member(queue, "second").poll) == [(2, 2, 1)]
 
 
-def test_recreated_group_skips_no_records_while_the_share_coordinator_is_slow(make, monkeypatch):  # noqa: F811
+def test_recreated_group_skips_no_records_while_the_share_coordinator_is_slow(make, monkeypatch):
     """An acknowledgement would store the old start offset, because the recreated group has the same state epoch."""
     queue = make()
     queue.produce(b"0", b"1", b"2")
@@ -84,7 +84,7 @@ def test_recreated_group_skips_no_records_while_the_share_coordinator_is_slow(ma
     assert wait_until(new.poll)[0][0] == 0
 
 
-def test_completed_records_can_be_acknowledged_again_only_once_the_state_is_loaded(make, monkeypatch):  # noqa: F811
+def test_completed_records_can_be_acknowledged_again_only_once_the_state_is_loaded(make, monkeypatch):
     """Kafka does the same."""
     queue = make()
     queue.produce(b"0", b"1", b"2")
@@ -112,7 +112,7 @@ def test_completed_records_can_be_acknowledged_again_only_once_the_state_is_load
     wait_until(lambda: acknowledgement_error() == 0, "the loaded state")
 
 
-def test_member_that_never_waits_gets_records_from_an_added_partition(make):  # noqa: F811
+def test_member_that_never_waits_gets_records_from_an_added_partition(make):
     queue = make()
     assert Member(queue, "first").poll() == []
     queue.produce(b"0")
@@ -122,7 +122,7 @@ def test_member_that_never_waits_gets_records_from_an_added_partition(make):  # 
     assert wait_until(lambda: new.poll(wait_ms=0)) == [(0, 0, 1)]
 
 
-def test_delayed_write_of_an_old_session_does_not_reach_the_recreated_group(make, monkeypatch):  # noqa: F811
+def test_delayed_write_of_an_old_session_does_not_reach_the_recreated_group(make, monkeypatch):
     """The write is retried, as while the coordinator moves, until after the new member has started to load the new state."""
     queue = make()
     queue.produce(b"0", b"1", b"2")
@@ -152,7 +152,7 @@ def test_delayed_write_of_an_old_session_does_not_reach_the_recreated_group(make
     assert queue.wire.offsets()[0] == (0, 3)
 
 
-def test_partition_without_records_has_no_offsets_after_a_fetch(make):  # noqa: F811
+def test_partition_without_records_has_no_offsets_after_a_fetch(make):
     queue = make()
     assert Member(queue, "first").poll() == []
     wait_until(lambda: queue.wire.read() == (0, []))

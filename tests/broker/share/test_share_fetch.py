@@ -33,7 +33,6 @@ from odradek.records.builder import encode_batch
 from odradek.records.record import Record
 from odradek.security.acl import AclOperation, ResourceKind
 from odradek.storage.tiered.reading.read_only_file import BytesInMemory
-from odradek.testing import Kafka
 from tests.broker.access.test_quotas_in_force import limit
 from tests.broker.share_state.share_wire import ShareWire, send
 from tests.support.node_in_process import NodeInProcess
@@ -51,7 +50,7 @@ class Queue:
 
     def __init__(self, stack, kafka, group_settings):
         self.stack, self.kafka = stack, kafka
-        assert self.configure({"share.auto.offset.reset": "earliest"} | group_settings) == 0
+        assert self.configure(group_settings) == 0
         self.wire = ShareWire(self.kafka.bootstrap, "workers", "jobs")
         self.wire.join("first", 1)
 
@@ -105,20 +104,8 @@ class Member:
         return self.poll(*acknowledgements, wait_ms=20_000)
 
 
-@pytest.fixture
-def make():
-    with ExitStack() as stack:
-
-        def make_queue(group_settings=None, node_settings=None):
-            kafka = stack.enter_context(Kafka(SETTINGS | (node_settings or {})))
-            kafka.create_topic("jobs")
-            return Queue(stack, kafka, group_settings or {})
-
-        yield make_queue
-
-
 def test_rejected_and_exhausted_records_reach_the_dead_letter_topic(make):
-    queue = make({DLQ: "dlq.jobs", COPY: True, "share.delivery.count.limit": 2})
+    queue = make({DLQ: "dlq.jobs", COPY: True, "share.delivery.count.limit": 2, "share.redelivery.backoff.ms": 0})
     queue.kafka.create_topic("dlq.jobs", settings={ACCEPTS: "true", "max.message.bytes": 1_000})
     queue.produce(b"good", b"bad", b"x" * 2_000, b"poison")
     a = Member(queue)
@@ -197,9 +184,9 @@ def test_fetch_gets_an_error_that_java_retries_while_the_state_cannot_be_loaded(
 def test_metrics_name_a_limited_number_of_groups():
     counts = ShareCounts()
     for number in range(COUNTED_GROUPS_MAX + 2):
-        counts.count_discarded(f"group-{number}", 1)
+        counts.count_skipped(f"group-{number}", 1)
 
-    assert (len(counts.discarded), counts.discarded[""]) == (COUNTED_GROUPS_MAX + 1, 2)
+    assert (len(counts.skipped), counts.skipped[""]) == (COUNTED_GROUPS_MAX + 1, 2)
     assert [counts.label_of(group_id) for group_id in ("group-0", "new")] == ["group-0", ""]
 
 
@@ -367,14 +354,12 @@ def test_metrics_count_the_records_in_each_state():
             a.poll((0, 0, ACCEPT), (1, 2, RELEASE), (3, 5, REJECT), (6, 6, ACCEPT))
             with urlopen(node.report.metrics_address) as response:
                 lines = response.read().decode().splitlines()
-            assert not any(line.startswith("odradek_share_discarded_records_total") for line in lines)
 
-            def has_discarded_the_waiting_records():
-                with urlopen(node.report.metrics_address) as response:
-                    return 'odradek_share_discarded_records_total{group="workers"} 3' in response.read().decode().splitlines()
+            def has_archived_the_waiting_records():
+                return queue.wire.offsets()[0][1] == 5
 
             assert queue.configure({DLQ: ""}) == 0
-            wait_until(has_discarded_the_waiting_records, "the records are archived without their DLQ")
+            wait_until(has_archived_the_waiting_records, "the records are archived without their DLQ")
 
     labels = '{group="workers",topic="jobs",partition="0"}'
     assert set(lines) >= {

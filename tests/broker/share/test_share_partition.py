@@ -54,15 +54,23 @@ def test_unseen_release_needs_no_write_and_has_no_backoff():
         assert state.acknowledge("a", [AcknowledgementBatch(0, 9, [RELEASE], is_unseen=True)], rules, 0) == []
 
 
-@pytest.mark.parametrize(("dead_letter_topic", "count"), [("", 4), ("dlq.jobs", 0)])
-def test_rejected_records_are_discarded_only_without_a_dlq(dead_letter_topic, count):
+@pytest.mark.parametrize(("dead_letter_topic", "waiting"), [("", []), ("dlq.jobs", [(0, 3)]), (None, [(0, 3)])])
+def test_rejected_records_are_discarded_only_without_a_dlq(dead_letter_topic, waiting):
     state, rules = SharePartition(0), DeliveryRules(dead_letter_topic=dead_letter_topic)
     acquire(state)
     state.roll_back(acknowledge(state, 0, 5, REJECT, rules=rules), 0)
     for first, last, kind in ((0, 3, REJECT), (4, 5, ACCEPT), (6, 9, GAP)):
         state.commit(acknowledge(state, first, last, kind, rules=rules), rules, 0)
 
-    assert state.discarded_count == count
+    assert [(run.first_offset, run.last_offset) for run in state.dead_letters()] == waiting
+
+
+def test_gap_counts_only_the_unfinished_offsets():
+    state = SharePartition(0)
+    acquire(state)
+    state.commit(acknowledge(state, 2, 5, ACCEPT), RULES, 0)
+
+    assert state.on_log_start(15) == 11
 
 
 def test_member_keeps_its_lock_if_the_write_fails():

@@ -14,7 +14,6 @@ from tests.broker.tiering.test_node_with_store import STORE, TIERED
 from tests.client.share.queue_scenarios import BROKER_SETTINGS
 from tests.sampling import random_seed
 from tests.support.polling import wait_until
-from tests.support.shell_line import run_line
 
 EARLIEST_LOCAL = -4
 ACCEPT, RELEASE, REJECT = AcknowledgeType
@@ -101,20 +100,3 @@ def test_state_beyond_the_log_end_is_reported_and_the_group_continues_after_it(k
     assert offsets == [2, 3, 6]
     (warning,) = [it for it in caplog.records if "beyond the log end" in it.getMessage()]
     assert (warning.group, warning.log_end_offset, warning.state_end_offset) == ("truncated", 2, 6)
-
-
-def test_group_that_skips_records_only_by_default_is_reported(kafka, caplog):
-    topic = kafka.create_topic("backlog")
-    topic.send("old")
-    assert run_line(f"odradek config alter group explicit --set share.auto.offset.reset=latest --yes -b {kafka.bootstrap}").code == 0
-
-    def receives_a_new_record():
-        topic.send("new")
-        return consumer.poll(timeout_s=0.2)
-
-    for group in ("explicit", "default"):
-        with ShareConsumer(kafka.bootstrap, {"group.id": group}) as consumer:
-            consumer.subscribe("backlog")
-            wait_until(receives_a_new_record)
-
-    assert {one.group for one in caplog.records if "skips existing records" in one.getMessage()} == {"default"}

@@ -203,11 +203,11 @@ def test_share_group_is_not_reset_while_a_start_offset_is_unavailable(node, shel
     reset = ("group", "reset-offsets", "backlog", "--topic", "orders", "--yes")
     shell(*reset, "--to-offset", "1")
 
-    async def one_leader_missing(_, partitions):
+    async def one_leader_missing(_, partitions, timestamp):
         return {one: Refusal(ErrorCode.LEADER_NOT_AVAILABLE) if one.partition == 0 else 4 for one in partitions}
 
     with monkeypatch.context() as patch:
-        patch.setattr(describe_share_group_offsets, "_high_watermarks", one_leader_missing)
+        patch.setattr(describe_share_group_offsets, "_log_offsets", one_leader_missing)
         results = [
             shell(*reset, "--to-current"),
             script("share", "--reset-offsets --group backlog --all-topics --to-earliest --execute"),

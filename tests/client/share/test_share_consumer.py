@@ -170,7 +170,7 @@ def test_workers_finish_every_record_while_a_broker_stops():
 
 def test_console_share_consumer_releases_rejects_and_accepts(kafka, capfd):
     queue = Queue(kafka.bootstrap, "console")
-    asyncio.run(queue.fill(3))
+    asyncio.run(queue.fill(3, {"share.redelivery.backoff.ms": "0"}))
     command = ["kafka-console-share-consumer", "--bootstrap-server", kafka.bootstrap, "--topic", "console", "--group", "console"]
     for option in (["--release"], ["--reject"], []):
         assert main([*command, "--max-messages", "1", "--formatter-property", "print.delivery=true", *option]) == 0

@@ -1,14 +1,13 @@
-"""A record uses up a delivery only if the application has received it. Records that are archived without a DLQ are counted."""
+"""A record uses up a delivery only if the application has received it."""
 
 import asyncio
-import json
 
 import pytest
 
 from odradek.base.dependency_errors import DependencyUnavailable
 from odradek.cli.main import main
 from odradek.cli.records import consume_share
-from odradek.client import AcknowledgeType, Admin, NewTopic, Producer, UnreadableRecord
+from odradek.client import NewTopic, Producer, UnreadableRecord
 from odradek.client.share import session
 from odradek.client.share.core.fetch_turns import LOADING_S, FetchTurn, next_turn
 from odradek.testing import Kafka, KafkaCluster
@@ -133,32 +132,3 @@ def test_only_an_idle_odradek_broker_gets_a_long_poll():
 
     assert [turn.is_long_polling for turn in turns] == [False, False, True, False]
     assert (next_turn(turns, LOADING_S), next_turn(turns, LOADING_S + 1)) == (busy, kafka)
-
-
-def test_discarded_records_are_counted_across_leader_loads(cluster, capsys):
-    queue = Queue(cluster.bootstrap, "discards", NewTopic(partition_count=3))
-
-    async def finish_one_record_of_each_partition(acknowledge_type, deliveries):
-        async with Producer(cluster.bootstrap) as producer:
-            for partition in range(3):
-                await producer.send("discards", "job", partition=partition)
-        # Closing the group's last session makes each leader load the state again.
-        consumer = await queue.consumer()
-        for _ in range(3 * deliveries):
-            consumer.acknowledge(*await take(consumer, 1), acknowledge_type)
-            await consumer.commit()
-        await consumer.close()
-
-    async def discard():
-        await queue.fill(0, TWO_DELIVERIES)
-        await finish_one_record_of_each_partition(AcknowledgeType.REJECT, 1)
-        await finish_one_record_of_each_partition(AcknowledgeType.ACCEPT, 1)
-        await finish_one_record_of_each_partition(AcknowledgeType.RELEASE, 2)
-        async with Admin(cluster.bootstrap) as admin:
-            return (await admin.share_groups.starts(["discards"])).single()
-
-    assert [start.discarded_count for start in run(discard()).values()] == [2, 2, 2]
-    assert main(["group", "describe", "discards", "-b", cluster.bootstrap, "-o", "json"]) == 0
-    assert json.loads(capsys.readouterr().out)["discarded"] == 6
-    assert main(["group", "describe", "discards", "-b", cluster.bootstrap]) == 0
-    assert "archived without a dead letter queue: 6" in capsys.readouterr().out

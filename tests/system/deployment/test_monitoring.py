@@ -13,7 +13,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 from odradek.broker.metrics import disks
 from odradek.broker.metrics.standby import BACKUP_HAS_POINT, BACKUP_INTERVAL, BACKUP_POINT_AGE, HAS_POINT, POINT_AGE
-from odradek.broker.share.metrics import DISCARDED
+from odradek.broker.share.metrics import SKIPPED
 from odradek.cli.main import main
 from odradek.connect.copying import metrics as copy_metrics
 from odradek.mirror.metrics import LAG_SECONDS, REWOUND
@@ -46,7 +46,7 @@ BY_SAMPLES = {
     "ServiceDown": {"up": (1, 0), READY.name: (1, "_")},
     "WorkerPaused": {METRIC_BY_FIELD["is_paused_for_outage"].name: (0, 1), READY.name: (1, 0)},
     "WorkerDeadLetters": {METRIC_BY_FIELD["dead_letters"].name: (4, 5)},
-    "ShareGroupDiscardsRecords": {DISCARDED.name + '{group="mailers"}': ("_", 3)},
+    "ShareGroupSkipsRecords": {SKIPPED.name + '{group="mailers"}': ("_", 3)},
     "SourceStale": {SOURCE_STALENESS.name: (2, 50), VIEW_STALENESS.name + '{view="V"}': (5, 55), STALENESS_LIMIT.name: (30, 30)},
     "ViewStale": {SOURCE_STALENESS.name: (2, 2), VIEW_STALENESS.name + '{view="V"}': (5, 55), STALENESS_LIMIT.name: (30, 30)},
     "SinkBlocked": {copy_metrics.BLOCKED.name: (0, 1), copy_metrics.STALENESS.name: (3, 400)},

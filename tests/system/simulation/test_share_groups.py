@@ -6,7 +6,7 @@ from tests.simulator.share_simulation import simulate_share_group
 from tests.system.simulation.planted import SECONDS_MAX, assert_found
 
 
-@pytest.mark.parametrize("seed", [0, 3])
+@pytest.mark.parametrize("seed", [0, 2, 3])
 def test_share_group_keeps_its_guarantees(seed):
     outcome = simulate_share_group(seed)
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, cast, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
+from odradek.base.share_dlq_names import is_share_dlq
 from odradek.broker.cluster_view.deleted_topics import DeletedTopics
 from odradek.broker.cluster_view.refused_topics import RefusedTopics
 from odradek.config.broker.automatic_replication import replication_setting
@@ -35,6 +36,7 @@ from odradek.config.broker.transaction_settings import (
     TRANSACTION_STATE_LOG_SEGMENT_BYTES,
 )
 from odradek.config.settings import Settings
+from odradek.config.topic.dead_letter_retention import SHARE_DLQ_SETTINGS
 from odradek.protocol.messages.create_topics import (
     CreatableTopic,
     CreatableTopicConfig,
@@ -194,6 +196,8 @@ def automatic_topic(settings: Settings, name: str, brokers_count: int = 1) -> Cr
         if settings.is_given(DEFAULT_REPLICATION_FACTOR)
         else USE_DEFAULT
     )
+    if is_share_dlq(name):
+        return _topic(name, 1, factor, dict(SHARE_DLQ_SETTINGS))
     return _topic(name, partitions, factor, {})
 
 

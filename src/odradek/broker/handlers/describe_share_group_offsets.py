@@ -27,6 +27,7 @@ from odradek.protocol.messages.describe_share_group_offsets import DescribeShare
 from odradek.protocol.messages.describe_share_group_offsets import DescribeShareGroupOffsetsResponsePartition as PartitionResult
 from odradek.protocol.messages.describe_share_group_offsets import DescribeShareGroupOffsetsResponseTopic as TopicResult
 from odradek.protocol.messages.list_offsets import ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic
+from odradek.protocol.share_gaps import GapSummary
 from odradek.security.acl import AclOperation, ResourceKind
 
 if TYPE_CHECKING:
@@ -35,6 +36,7 @@ if TYPE_CHECKING:
 LIST_OFFSETS_TIMEOUT_S: Final = 5.0
 CONSUMER_REPLICA_ID: Final = -1
 LATEST_TIMESTAMP: Final = -1
+EARLIEST_TIMESTAMP: Final = -2
 
 
 async def handle(node: Node, request: DescribeShareGroupOffsetsRequest, context: RequestContext) -> DescribeShareGroupOffsetsResponse:
@@ -49,7 +51,7 @@ async def handle(node: Node, request: DescribeShareGroupOffsetsRequest, context:
         try:
             require_share_groups(node)
             topics = await _selected_topics(node, group, context)
-            await _fill_in(node, group.group_id, topics, include_discarded=request.include_discarded)
+            await _fill_in(node, group.group_id, topics, include_gaps=request.include_gaps)
             response.groups.append(GroupResult(group.group_id, topics))
         except RequestRefused as refused:
             response.groups.append(GroupResult(group.group_id, [], refused.code, refused.message or error_entry(refused.code).sentence))
@@ -81,7 +83,7 @@ async def _selected_topics(node: Node, group: DescribeShareGroupOffsetsRequestGr
     return results
 
 
-async def _fill_in(node: Node, group_id: str, topics: list[TopicResult], *, include_discarded: bool) -> None:
+async def _fill_in(node: Node, group_id: str, topics: list[TopicResult], *, include_gaps: bool) -> None:
     known = node.image.topics
     if SHARE_GROUP_STATE_TOPIC not in known.by_name or not group_id:
         return
@@ -92,7 +94,9 @@ async def _fill_in(node: Node, group_id: str, topics: list[TopicResult], *, incl
         if topic.topic_id in known.by_id and result.partition_index in known.by_id[topic.topic_id].partitions
     ]
     states = await node.share_state.summarize(key for key, _, _ in rows)
-    ends = await _high_watermarks(node, {partition: None for key, partition, _ in rows if _has_lag(states[key])})
+    started = {partition: None for key, partition, _ in rows if _has_lag(states[key])}
+    ends = await _log_offsets(node, started, LATEST_TIMESTAMP)
+    log_starts = await _log_offsets(node, started, EARLIEST_TIMESTAMP) if include_gaps else {}
     for key, partition, result in rows:
         state, end = states[key], ends.get(partition)
         if isinstance(state, Refusal):
@@ -102,8 +106,8 @@ async def _fill_in(node: Node, group_id: str, topics: list[TopicResult], *, incl
         elif isinstance(end, Refusal):
             _fail(result, end.code)
         else:
-            if include_discarded:
-                result.discarded = state.discarded_count
+            if include_gaps:
+                result.gaps = _gaps(state, log_starts.get(partition), node.clock.now_ms()).packed()
             result.leader_epoch = max(state.leader_epoch, 0)
             # A leader stores its start offset when it loads the state. In a partition that never had a record, that is no progress.
             if end == state.start_offset == 0 and state.leader_epoch != UNSET:
@@ -111,6 +115,12 @@ async def _fill_in(node: Node, group_id: str, topics: list[TopicResult], *, incl
             result.start_offset = state.start_offset
             if end is not None:
                 result.lag = end - state.start_offset - state.delivery_complete_count
+
+
+def _gaps(state: SharePartitionState, log_start: int | Refusal | None, now_ms: int) -> GapSummary:
+    """A leader stores a gap at the group's next fetch. Until then, the log start shows how many offsets it has at least."""
+    pending_count = log_start - state.start_offset - state.delivery_complete_count if isinstance(log_start, int) else 0
+    return GapSummary.unpack(state.gap_summary).with_gap(pending_count, now_ms)
 
 
 def _has_lag(state: SharePartitionState | Refusal) -> bool:
@@ -121,15 +131,16 @@ def _fail(result: PartitionResult, code: ErrorCode) -> None:
     result.error_code, result.error_message = code, error_entry(code).sentence
 
 
-async def _high_watermarks(node: Node, partitions: Collection[TopicPartition]) -> Mapping[TopicPartition, int | Refusal]:
+async def _log_offsets(node: Node, partitions: Collection[TopicPartition], timestamp: int) -> Mapping[TopicPartition, int | Refusal]:
+    """Return the high watermarks or the log start offsets."""
     ends: dict[TopicPartition, int | Refusal] = dict.fromkeys(partitions, Refusal(ErrorCode.LEADER_NOT_AVAILABLE))
     remote: dict[int, dict[str, list[ListOffsetsPartition]]] = {}
     for partition in partitions:
         local, registration = node.partitions.get(*partition), node.image.topics.partition(*partition)
         if local is not None and local.is_leader:
-            ends[partition] = local.high_watermark
+            ends[partition] = local.high_watermark if timestamp == LATEST_TIMESTAMP else local.log.log_start_offset
         elif registration is not None and registration.leader not in (NO_LEADER, node.node_id):
-            wanted = ListOffsetsPartition(partition.partition, timestamp=LATEST_TIMESTAMP)
+            wanted = ListOffsetsPartition(partition.partition, timestamp=timestamp)
             remote.setdefault(registration.leader, {}).setdefault(partition.topic, []).append(wanted)
     for leader, by_topic in remote.items():
         ends |= await _list_offsets(node, leader, [ListOffsetsTopic(name, wanted) for name, wanted in by_topic.items()])

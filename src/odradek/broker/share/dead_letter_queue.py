@@ -7,8 +7,7 @@ can contain duplicates. Apache Kafka archives a record whose DLQ write fails; he
 A record goes to the DLQ partition whose number is that of its source partition, modulo the DLQ's partition count. An offset without a
 record (compacted, or a transaction marker) can get a DLQ record without key and value if its last delivery fails.
 
-The broker produces with its own principal. It therefore writes only to a topic whose name has the configured prefix and that has opted in
-with `errors.deadletterqueue.group.enable`. `handlers/guard.py` authorizes the user who sets the topic or enables copying.
+An automatic DLQ also gets the original headers, so that a retry can restore the job. A record that exceeds its size limit keeps waiting.
 """
 
 from __future__ import annotations
@@ -16,28 +15,21 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterator, Sequence
 from itertools import islice
-from typing import Final, cast, final
+from typing import Final, final
 
-from odradek.base.error_codes import NO_ERROR, ErrorCode
+from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import CorruptRecords, OdradekError, RequestRefused
-from odradek.broker.cluster_view.auto_topic_creation import automatic_topic
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.requests.later import Later
 from odradek.broker.share.dead_letter_producer import DeadLetterBatch, DeadLetterFailure, DeadLetterProducer
+from odradek.broker.share.dead_letter_topic import dead_letter_topic
 from odradek.broker.share.in_flight import ARCHIVING, Run
 from odradek.broker.share.log_reader import LOAD_BYTES, LOADS_MAX, LogReader
 from odradek.broker.share.parts import ShareParts
 from odradek.broker.share.rules import DeliveryRules
 from odradek.config.broker.own_settings import OPENED_BATCH_MAX_BYTES
-from odradek.config.broker.share_group_settings import (
-    ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE,
-    ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX,
-)
-from odradek.config.topic.dead_letter_retention import KEEPING_SETTINGS
-from odradek.config.topic.table import ERRORS_DEADLETTERQUEUE_GROUP_ENABLE, MAX_MESSAGE_BYTES, MESSAGE_TIMESTAMP_TYPE, topic_values
 from odradek.metadata.topics import TopicImage
 from odradek.net.output import FileRange
-from odradek.protocol.messages.create_topics import CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse
 from odradek.records.batch import check_crc, decode_records, iterate_batches
 from odradek.records.builder import record_size_bound
 from odradek.records.header import HEADER_SIZE
@@ -93,7 +85,7 @@ class DeadLetterQueue:
             raise
 
     async def _write(self, waiting: Sequence[Run]) -> list[Run]:
-        topic, bytes_max = await self._topic()
+        topic, bytes_max = await dead_letter_topic(self._parts, self._rules, self._group_id, self._source.topic)
         unconfirmed = self._producer.batch_to_retry(topic, waiting)
         if unconfirmed is not None:
             await self._send(topic, unconfirmed)
@@ -122,39 +114,6 @@ class DeadLetterQueue:
             partition = self._source.index % len(topic.partitions)
             await self._send(topic, await self._producer.new_batch(topic, partition, records, written, not_copied))
         return written
-
-    async def _topic(self) -> tuple[TopicImage, int]:
-        """Return the DLQ topic and its `max.message.bytes`."""
-        node, name = self._parts.node, self._rules.dead_letter_topic
-        prefix = node.configuration[ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX]
-        if not name.startswith(prefix):
-            raise DeadLetterFailure(f"the name {name} does not start with {prefix} ({ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX.name})")
-        if name == self._source.topic:
-            raise DeadLetterFailure(f"the group consumes its own dead letter topic {name}, so failed records would loop; use another group")
-        if name not in node.metadata.image.topics.by_name and node.configuration[ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE]:
-            await self._create(name)
-        image = node.metadata.image
-        topic = image.topics.by_name.get(name)
-        if topic is None:
-            raise DeadLetterFailure(f"the topic {name} does not exist; create it with {ERRORS_DEADLETTERQUEUE_GROUP_ENABLE.name}=true")
-        values = topic_values(image.configs.of_topic(name), node.configuration.current)
-        if not values[ERRORS_DEADLETTERQUEUE_GROUP_ENABLE]:
-            raise DeadLetterFailure(f"the topic {name} does not accept dead letters; set {ERRORS_DEADLETTERQUEUE_GROUP_ENABLE.name}=true")
-        return topic, values[MAX_MESSAGE_BYTES]
-
-    async def _create(self, name: str) -> None:
-        node = self._parts.node
-        topic = automatic_topic(node.settings, name, len(node.metadata.image.cluster.brokers))
-        topic.configs.append(CreatableTopicConfig(ERRORS_DEADLETTERQUEUE_GROUP_ENABLE.name, "true"))
-        topic.configs.append(CreatableTopicConfig(MESSAGE_TIMESTAMP_TYPE.name, "CreateTime"))
-        topic.configs.extend(CreatableTopicConfig(setting, value) for setting, value in KEEPING_SETTINGS.items())
-        try:
-            response = await self._parts.controller.decide(CreateTopicsRequest(topics=[topic]), CreateTopicsRequest.VERSION_MAX)
-        except RequestRefused as error:
-            raise DeadLetterFailure(f"the topic {name} cannot be created: {error}") from error
-        result = cast(CreateTopicsResponse, response).topics[0]
-        if result.error_code not in (NO_ERROR, ErrorCode.TOPIC_ALREADY_EXISTS):
-            raise DeadLetterFailure(f"the topic {name} cannot be created: {result.error_message}")
 
     async def _originals(self, offsets: list[int]) -> _Originals:
         """Read and decode the batches from the first of `offsets` on, up to `LOAD_BYTES`."""
@@ -197,8 +156,9 @@ class DeadLetterQueue:
         if originals is not None:
             original, problem = originals.by_offset.get(offset), originals.problem
             if original is not None:
-                record = Record(0, now_ms, original.key, original.value, headers)
-                if HEADER_SIZE + record_size_bound(record) <= bytes_max:
+                is_automatic = self._rules.dead_letter_topic is None
+                record = Record(0, now_ms, original.key, original.value, [*original.headers, *headers] if is_automatic else headers)
+                if is_automatic or HEADER_SIZE + record_size_bound(record) <= bytes_max:
                     return record
                 problem = "the record exceeds max.message.bytes of the dead letter topic"
             headers.append(Header(NOT_COPIED_HEADER, problem.encode()))

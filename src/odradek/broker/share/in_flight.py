@@ -41,7 +41,6 @@ class Run:
     `batch_offset` and `batch_size` identify the range in which the records were first acquired, which is Kafka's in-flight batch and the
     unit of redelivery. `batch_size` is 0 for offsets that have no such range. `deadline_ms` is when the lock, the backoff or the wait for a
     retry ends. While the state is WRITING, `next_state` is being stored and `previous_state` is restored if that fails.
-    `is_discarded` means that the write archives rejected or failed records without a dead letter queue.
     """
 
     __slots__ = (
@@ -50,7 +49,6 @@ class Run:
         "deadline_ms",
         "delivery_count",
         "first_offset",
-        "is_discarded",
         "is_rejected",
         "last_offset",
         "member_id",
@@ -71,7 +69,6 @@ class Run:
         self.next_state = state
         self.previous_state = state
         self.is_rejected = False
-        self.is_discarded = False
 
     def __repr__(self) -> str:
         return f"Run({self.first_offset}-{self.last_offset}, state={self.state}, count={self.delivery_count}, member={self.member_id!r})"

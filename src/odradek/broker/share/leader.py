@@ -37,6 +37,7 @@ from odradek.broker.share.truncation import truncation_offset
 from odradek.coordinator.shard import Refusal
 from odradek.coordinator.share.state import UNSET, ShareKey, StateBatch, StateUpdate
 from odradek.net.output import FileRange
+from odradek.protocol.share_gaps import GapSummary
 
 log = logging.getLogger(__name__)
 
@@ -44,6 +45,8 @@ Written = Callable[[Refusal | None], None]
 
 # The count is an int32 on the wire. Only a gap in a compacted log can make it larger.
 COMPLETE_COUNT_MAX: Final = 0x7FFF_FFFF
+# Without a session, a share partition leaves memory after this many failed DLQ writes in a row. The next fetch resumes them.
+UNATTENDED_FAILURES_MAX: Final = 300
 
 # What a client gets for the share coordinator's errors. Any other is UNKNOWN_SERVER_ERROR (`SharePartition.fetchPersisterError`).
 CLIENT_ERRORS: Final = {
@@ -91,6 +94,7 @@ class SharePartitionLeader:
         self._reader: LogReader | None = LogReader(partition, parts.cold_reads, parts.remote_fetches, self._purgatory, self._wake)
         self._earlier_backoffs = backoffs
         self._state_epoch = 0
+        self._gap_summary = 0
         self.is_checking_state = False
         # The loads, state writes and dead letter writes in progress.
         self._work_count = 0
@@ -99,12 +103,18 @@ class SharePartitionLeader:
         # When the next dead letter write may start; NEVER while one is in progress.
         self._dead_letters_ms = 0
         self._dead_letter_problem = ""
+        self._dead_letter_failures = 0
         self._dead_letter_producer = DeadLetterProducer(parts)
 
     @property
     def is_busy(self) -> bool:
         """Whether a read or write of the state, or a write to the dead letter queue, is in progress."""
         return self._work_count > 0
+
+    @property
+    def retries_dead_letters(self) -> bool:
+        """Whether records wait for the dead letter queue, and their write should be retried even if the last consumer has left."""
+        return self.state is not None and self.state.has_dead_letters and self._dead_letter_failures < UNATTENDED_FAILURES_MAX
 
     @property
     def has_open_deliveries(self) -> bool:
@@ -156,12 +166,6 @@ class SharePartitionLeader:
             extra = {"group": self.key.group_id, "partition": str(self.partition.topic_partition), **ends}
             log.warning("share group state is beyond the log end; new records may be skipped until its offsets are reset", extra=extra)
 
-    def _report_default_start(self, start_offset: int) -> None:
-        skipped = start_offset - self.partition.log.log_start_offset
-        if skipped > 0 and not self._parts.sets_offset_reset(self.key.group_id):
-            extra = {"group": self.key.group_id, "partition": str(self.partition.topic_partition), "skipped_offsets": skipped}
-            log.warning("a new share group skips existing records, because share.auto.offset.reset is not set", extra=extra)
-
     async def _stored_state(self) -> SharePartition:
         parts = self._parts
         try:
@@ -173,7 +177,6 @@ class SharePartitionLeader:
         start_offset = stored.start_offset
         if start_offset == UNSET:
             start_offset = await initial_start_offset(parts, self.partition, parts.rules_of(self.key.group_id).offset_reset)
-            self._report_default_start(start_offset)
         if stored.start_offset == UNSET or kept:
             complete_count = sum(it.last_offset - it.first_offset + 1 for it in kept if it.delivery_state in (ACKNOWLEDGED, ARCHIVED))
             written: Later[Refusal | None] = Later()
@@ -184,9 +187,8 @@ class SharePartitionLeader:
             )
             if refusal := await written:
                 raise RequestRefused(_client_error(refusal.code))
-        state = SharePartition(start_offset, kept or stored.batches)
-        state.discarded_count = stored.discarded_count
-        return state
+        self._gap_summary = stored.gap_summary
+        return SharePartition(start_offset, kept or stored.batches)
 
     def _truncation_since(self, leader_epoch: int) -> int | None:
         held = self.partition.log
@@ -301,10 +303,16 @@ class SharePartitionLeader:
         log_start_offset = self.partition.log.log_start_offset
         if offset == NO_OFFSET or offset >= log_start_offset:
             return offset
-        state.on_log_start(log_start_offset)
+        self._report_gap(state.on_log_start(log_start_offset), log_start_offset)
         # The share coordinator needs the new start offset to report the lag.
         self._store([])
         return state.fetch_offset(rules)
+
+    def _report_gap(self, count: int, log_start_offset: int) -> None:
+        self._gap_summary = GapSummary.unpack(self._gap_summary).with_gap(count, self._clock.now_ms()).packed()
+        self._parts.counts.count_skipped(self.key.group_id, count)
+        extra = {"group": self.key.group_id, "partition": str(self.partition.topic_partition), "offsets": count, "to": log_start_offset}
+        log.warning("share group skipped records that were deleted before it had finished them", extra=extra)
 
     def open(self, offset: int, rules: DeliveryRules) -> Source | None:
         """Like `LogReader.open`."""
@@ -374,17 +382,11 @@ class SharePartitionLeader:
         records = self.state.records
         complete_count = min(records.complete_count, COMPLETE_COUNT_MAX)
         batches = state_batches(transition)
-        update = StateUpdate(
-            self._state_epoch, self.leader_epoch, records.start_offset, complete_count, batches, self.state.discarded_count
-        )
+        update = StateUpdate(self._state_epoch, self.leader_epoch, records.start_offset, complete_count, batches, self._gap_summary)
         self._work_count += 1
         self._parts.persister.write(self.key, update, partial(self._on_stored, transition, then))
 
     def _on_stored(self, transition: Transition, then: Written | None, refusal: Refusal | None) -> None:
-        if refusal is None:
-            for run in transition:
-                if run.is_discarded:
-                    self._parts.counts.count_discarded(self.key.group_id, run.size)
         state = self.state
         if state is not None:
             if refusal is None:
@@ -444,14 +446,16 @@ class SharePartitionLeader:
                 rules = self._parts.rules_of(self.key.group_id)
                 queue = DeadLetterQueue(self._parts, self._dead_letter_producer, self.key.group_id, self.partition, rules)
                 # If the group's dead letter queue has been turned off, the records are archived as in any group without one.
-                written = await queue.write(waiting) if rules.dead_letter_topic else waiting
+                written = await queue.write(waiting) if rules.has_dead_letter_queue else waiting
                 if not self.is_closed:
                     transition: Transition = []
                     for run in written:
-                        transition += state.on_dead_lettered(run.first_offset, run.last_offset, is_discarded=not rules.dead_letter_topic)
+                        transition += state.on_dead_lettered(run.first_offset, run.last_offset)
                     self._store(transition)
             pause_ms, self._dead_letter_problem = 0, ""
+            self._dead_letter_failures = 0
         except DeadLetterFailure as failure:
+            self._dead_letter_failures += 1
             if str(failure) != self._dead_letter_problem:
                 self._dead_letter_problem = str(failure)
                 extra = {"group": self.key.group_id, "partition": str(self.partition.topic_partition), "reason": str(failure)}

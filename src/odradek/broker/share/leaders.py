@@ -1,6 +1,6 @@
 """The share sessions and share partitions of one broker (`SharePartitionManager`).
 
-A share partition is in memory only while its group has a session here or a write is in progress. Memory is therefore bounded by the
+A share partition is in memory only while its group has a session here or a write is in progress or due. Memory is therefore bounded by the
 sessions, the partitions that this broker leads, and each group's in-flight limit.
 
 mypyc compiles this module.
@@ -139,7 +139,7 @@ class SharePartitionLeaders:
             del leaders[name]
             if not leaders:
                 del self._by_group[key.group_id]
-        elif not self.sessions.has_group(key.group_id):
+        elif not self.sessions.has_group(key.group_id) and not leader.retries_dead_letters:
             if backoffs := leader.backoffs:
                 kept = self._kept_backoffs[key] = _KeptBackoffs(key, backoffs, self._kept_backoffs)
                 kept.timer = self.parts.node.purgatory.park(kept, (), max(run.deadline_ms for run in backoffs), is_limited=False)

@@ -28,7 +28,7 @@ BACKING_OFF_RECORDS: Final = Metric("odradek_share_backoff_records", BY_PARTITIO
 PENDING_DEAD_LETTERS: Final = Metric("odradek_share_dlq_pending_records", BY_PARTITION, "Records that wait to be written to the DLQ.")
 LAG: Final = Metric("odradek_share_lag_records", BY_PARTITION, "Offsets below the high watermark whose delivery is not complete.")
 DEAD_LETTERS: Final = Metric("odradek_share_dlq_records_total", (), "Records written to dead letter queues.", COUNTER)
-DISCARDED: Final = Metric("odradek_share_discarded_records_total", ("group",), "Records that were archived without a DLQ.", COUNTER)
+SKIPPED: Final = Metric("odradek_share_skipped_offsets_total", ("group",), "Offsets that were deleted before they were finished.", COUNTER)
 FAILED_WRITES: Final = Metric("odradek_share_dlq_failed_writes_total", (), "Failed writes to dead letter queues.", COUNTER)
 GROUP_DEAD_LETTERS: Final = Metric(f"{_DLQ}recordcount_total", ("group",), "Records written to the group's DLQ.", COUNTER)
 GROUP_WRITES: Final = Metric(f"{_DLQ}totalproducerequests_total", ("group",), "Attempts to write to the group's DLQ.", COUNTER)
@@ -46,7 +46,7 @@ def share_families(leaders: SharePartitionLeaders) -> Iterator[Family]:
     yield EXPIRED_LOCKS, [((), counts.expired_locks)]
     yield DEAD_LETTERS, [((), counts.dead_letters.total())]
     yield FAILED_WRITES, [((), counts.failed_dead_letter_writes.total())]
-    yield DISCARDED, _by_group(counts.discarded)
+    yield SKIPPED, _by_group(counts.skipped)
     yield GROUP_DEAD_LETTERS, _by_group(counts.dead_letters)
     yield GROUP_WRITES, _by_group(counts.dead_letter_writes)
     yield GROUP_FAILED_WRITES, _by_group(counts.failed_dead_letter_writes)

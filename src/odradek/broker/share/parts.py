@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final, final
 from odradek.broker.share.rules import DeliveryRules
 from odradek.config.group import table as group_setting
 from odradek.config.resource_type import ResourceType
+from odradek.metadata.feature_levels import SHARE_DLQ_SUPPORT
 
 if TYPE_CHECKING:
     from odradek.broker.access.permissions import Access
@@ -35,15 +36,15 @@ class ShareCounts:
     def __init__(self) -> None:
         self.acknowledged: Counter[int] = Counter()
         self.expired_locks = 0
-        self.discarded: Counter[str] = Counter()
+        self.skipped: Counter[str] = Counter()
         self.dead_letters: Counter[str] = Counter()
         self.dead_letter_writes: Counter[str] = Counter()
         self.failed_dead_letter_writes: Counter[str] = Counter()
         self._counted_groups: set[str] = set()
 
-    def count_discarded(self, group_id: str, count: int) -> None:
-        """Count records that were archived without a DLQ."""
-        self.discarded[self.label_of(group_id)] += count
+    def count_skipped(self, group_id: str, count: int) -> None:
+        """Count offsets that were deleted before the group had finished them."""
+        self.skipped[self.label_of(group_id)] += count
 
     def label_of(self, group_id: str) -> str:
         """Return the group id under which to count. Beyond `COUNTED_GROUPS_MAX`, further groups share the empty one."""
@@ -94,11 +95,15 @@ class ShareParts:
             rules = cache[group_id] = _rules(group_setting.effective_group_values(configs.of(ResourceType.GROUP, group_id), broker))
         return rules
 
-    def sets_offset_reset(self, group_id: str) -> bool:
-        return group_setting.SHARE_AUTO_OFFSET_RESET.name in self.node.metadata.image.configs.of(ResourceType.GROUP, group_id)
+    def broker_without_dlq_support(self) -> int | None:
+        """Return the id of a registered broker that runs Apache Kafka or an older release, if there is one."""
+        brokers = self.node.metadata.image.cluster.brokers.values()
+        return next((broker.node_id for broker in brokers if SHARE_DLQ_SUPPORT not in broker.supported_features), None)
 
 
 def _rules(values: Settings) -> DeliveryRules:
+    is_automatic = not values.is_given(group_setting.ERRORS_DEADLETTERQUEUE_TOPIC_NAME)
+    copies_by_default = is_automatic and not values.is_given(group_setting.ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE)
     return DeliveryRules(
         lock_duration_ms=values[group_setting.SHARE_RECORD_LOCK_DURATION_MS],
         delivery_count_limit=values[group_setting.SHARE_DELIVERY_COUNT_LIMIT],
@@ -108,6 +113,6 @@ def _rules(values: Settings) -> DeliveryRules:
         offset_reset=values[group_setting.SHARE_AUTO_OFFSET_RESET],
         backoff_ms=values[group_setting.SHARE_REDELIVERY_BACKOFF_MS],
         backoff_max_ms=values[group_setting.SHARE_REDELIVERY_BACKOFF_MAX_MS],
-        dead_letter_topic=values[group_setting.ERRORS_DEADLETTERQUEUE_TOPIC_NAME],
-        copies_dead_letters=values[group_setting.ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE],
+        dead_letter_topic=None if is_automatic else values[group_setting.ERRORS_DEADLETTERQUEUE_TOPIC_NAME],
+        copies_dead_letters=copies_by_default or values[group_setting.ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE],
     )

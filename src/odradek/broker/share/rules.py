@@ -9,7 +9,10 @@ from odradek.base.backoff import Backoff
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeliveryRules:
-    """The defaults are Kafka's. An empty `dead_letter_topic` and a `backoff_ms` of 0 turn those features off."""
+    """The defaults are Kafka's. An empty `dead_letter_topic` and a `backoff_ms` of 0 turn those features off.
+
+    A `dead_letter_topic` of None selects the group's automatic DLQs, one for each source topic.
+    """
 
     lock_duration_ms: int = 30_000
     delivery_count_limit: int = 5
@@ -19,8 +22,12 @@ class DeliveryRules:
     offset_reset: str = "latest"
     backoff_ms: int = 0
     backoff_max_ms: int = 60_000
-    dead_letter_topic: str = ""
+    dead_letter_topic: str | None = ""
     copies_dead_letters: bool = False
+
+    @property
+    def has_dead_letter_queue(self) -> bool:
+        return self.dead_letter_topic != ""
 
     def backoff_after(self, delivery_count: int) -> int:
         """Return the delay in milliseconds between a record's failed delivery number `delivery_count` and its next one."""

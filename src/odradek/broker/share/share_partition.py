@@ -69,7 +69,7 @@ RENEW_DISABLED: Final = "Renewing acquisition locks is not enabled for the group
 class SharePartition:
     """`deadline_ms` is never later than the next time at which `expire` has work."""
 
-    __slots__ = ("_available_from", "_merge_at_count", "deadline_ms", "discarded_count", "has_dead_letters", "records")
+    __slots__ = ("_available_from", "_merge_at_count", "deadline_ms", "has_dead_letters", "records")
 
     def __init__(self, start_offset: int, stored: Iterable[StateBatch] = ()) -> None:
         """`stored` is the share coordinator's state: sorted batches that do not overlap.
@@ -86,8 +86,6 @@ class SharePartition:
             records.append(Run(first_offset, last_offset, state, delivery_count, last_offset - first_offset + 1))
         records.advance()
         self.deadline_ms = NEVER
-        # The records that were archived without a dead letter queue, including those whose write is in progress.
-        self.discarded_count = 0
         # May be true although no record is ARCHIVING; `dead_letters` corrects it.
         self.has_dead_letters = any(run.state == ARCHIVING for run in records.runs)
         # No record below this offset is available.
@@ -169,9 +167,15 @@ class SharePartition:
             self.deadline_ms = deadline_ms
         return acquired
 
-    def on_log_start(self, log_start_offset: int) -> None:
-        """Archive the records that retention or DeleteRecords has removed. Those that wait for the dead letter queue keep waiting."""
-        self.records.skip_to(log_start_offset, (AVAILABLE, ACQUIRED, BACKING_OFF))
+    def on_log_start(self, log_start_offset: int) -> int:
+        """Archive the offsets that retention or DeleteRecords has removed, and return how many of them were unfinished.
+
+        Those that wait for the dead letter queue keep waiting.
+        """
+        records = self.records
+        finished_before = records.start_offset + records.complete_count
+        records.skip_to(log_start_offset, (AVAILABLE, ACQUIRED, BACKING_OFF))
+        return records.start_offset + records.complete_count - finished_before
 
     # Ending a delivery
 
@@ -203,7 +207,6 @@ class SharePartition:
                     else:
                         next_state = _state_after(acknowledge_type, run, rules)
                         run.is_rejected = acknowledge_type == REJECT
-                        run.is_discarded = next_state == ARCHIVED and acknowledge_type != GAP
                         transition.append(self._begin(run, next_state))
         return transition
 
@@ -248,9 +251,7 @@ class SharePartition:
     def _take_away(self, run: Run, rules: DeliveryRules) -> Run:
         run.member_id = NO_MEMBER
         run.is_rejected = False
-        next_state = _state_after_failure(run, rules)
-        run.is_discarded = next_state == ARCHIVED
-        return self._begin(run, next_state)
+        return self._begin(run, _state_after_failure(run, rules))
 
     # The dead letter queue
 
@@ -260,12 +261,11 @@ class SharePartition:
         self.has_dead_letters = bool(waiting)
         return waiting
 
-    def on_dead_lettered(self, first_offset: int, last_offset: int, *, is_discarded: bool = False) -> Transition:
-        """Archive the waiting records of the range. They are now in the dead letter queue, or `is_discarded` because it was turned off."""
+    def on_dead_lettered(self, first_offset: int, last_offset: int) -> Transition:
+        """Archive the waiting records of the range. They are now in the dead letter queue, unless it was turned off."""
         transition = self.records.isolate(first_offset, last_offset, (ARCHIVING,))
         for run in transition:
             run.state = DEAD_LETTERED
-            run.is_discarded = is_discarded
             self._begin(run, ARCHIVED)
         return transition
 
@@ -277,8 +277,6 @@ class SharePartition:
         run.state = WRITING
         if is_complete(next_state):
             self.records.complete_count += run.size
-        if run.is_discarded:
-            self.discarded_count += run.size
         return run
 
     def commit(self, transition: Transition, rules: DeliveryRules, now_ms: int) -> None:
@@ -305,8 +303,6 @@ class SharePartition:
         for run in transition:
             if is_complete(run.next_state):
                 self.records.complete_count -= run.size
-            if run.is_discarded:
-                self.discarded_count -= run.size
             run.state = run.previous_state
             if run.member_id == NO_MEMBER:
                 run.deadline_ms = now_ms + RETRY_MS
@@ -357,14 +353,14 @@ def _state_after(acknowledge_type: int, run: Run, rules: DeliveryRules) -> int:
     if acknowledge_type == GAP:
         return ARCHIVED
     if acknowledge_type == REJECT:
-        return ARCHIVING if rules.dead_letter_topic else ARCHIVED
+        return ARCHIVING if rules.has_dead_letter_queue else ARCHIVED
     return _state_after_failure(run, rules)
 
 
 def _state_after_failure(run: Run, rules: DeliveryRules) -> int:
     if run.delivery_count < rules.delivery_count_limit:
         return AVAILABLE
-    return ARCHIVING if rules.dead_letter_topic else ARCHIVED
+    return ARCHIVING if rules.has_dead_letter_queue else ARCHIVED
 
 
 def _why_not_held(run: Run) -> str:

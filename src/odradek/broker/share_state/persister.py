@@ -81,7 +81,7 @@ class StatePersister:
         if refusal := _refusal_of(result):
             raise RequestRefused(refusal.code, refusal.message)
         batches = rpcs.batches_of(result.state_batches)
-        return SharePartitionState(result.state_epoch, result.start_offset, batches, discarded_count=result.discarded_count)
+        return SharePartitionState(result.state_epoch, result.start_offset, batches, gap_summary=result.gap_summary)
 
     def write(self, key: ShareKey, update: StateUpdate, then: Written) -> None:
         """Persist `update` after the earlier updates of `key`. `then` receives None or the error, possibly before this method returns.
@@ -173,7 +173,7 @@ class StatePersister:
         results = await self._call(rpcs.SUMMARIZE, {key: read_share_group_state_summary.PartitionData(key.partition) for key in keys})
         return {
             key: _refusal_of(it)
-            or SharePartitionState(it.state_epoch, it.start_offset, (), it.delivery_complete_count, it.leader_epoch, it.discarded_count)
+            or SharePartitionState(it.state_epoch, it.start_offset, (), it.delivery_complete_count, it.leader_epoch, it.gap_summary)
             for key, it in results.items()
         }
 
@@ -239,16 +239,16 @@ def _merged(queue: _Queue) -> tuple[StateUpdate, int]:
         return first, 1
     start_offset = complete_count = UNSET
     batches: list[StateBatch] = []
-    count = discarded_count = 0
+    count = gap_summary = 0
     for update, _ in queue:
         if (update.state_epoch, update.leader_epoch) != (first.state_epoch, first.leader_epoch):
             break
         start_offset = max(start_offset, update.start_offset)
         complete_count = update.delivery_complete_count
-        discarded_count = update.discarded_count
+        gap_summary = update.gap_summary
         batches += update.batches
         count += 1
-    return StateUpdate(first.state_epoch, first.leader_epoch, start_offset, complete_count, batches, discarded_count), count
+    return StateUpdate(first.state_epoch, first.leader_epoch, start_offset, complete_count, batches, gap_summary), count
 
 
 def _notify(then: Written, refusal: Refusal | None) -> None:

@@ -18,7 +18,7 @@ from odradek.base.error_codes import ErrorCode, error_entry
 from odradek.broker.coordinators.peer_calls import PeerApi, PeerCall
 from odradek.broker.share_state.rpcs import PartitionData, PartitionResult, StateRpc
 from odradek.coordinator.shard import Refusal
-from odradek.coordinator.share.records import write_discarded_count, write_state_batches
+from odradek.coordinator.share.records import write_gap_summary, write_state_batches
 from odradek.coordinator.share.state import ShareKey, StateUpdate
 from odradek.protocol.api_keys import WRITE_SHARE_GROUP_STATE
 from odradek.protocol.field_versions import WRITE_SHARE_GROUP_STATE_DELIVERY_COMPLETE_COUNT_SINCE
@@ -74,9 +74,9 @@ class _WriteShareGroupState(PeerApi):
                 if version >= WRITE_SHARE_GROUP_STATE_DELIVERY_COMPLETE_COUNT_SINCE:
                     write_i32_be(out, i32(update.delivery_complete_count))
                 write_state_batches(out, update.batches)
-                if update.discarded_count:
+                if update.gap_summary:
                     out.append(1)
-                    write_discarded_count(out, update.discarded_count)
+                    write_gap_summary(out, update.gap_summary)
                 else:
                     out.append(0)
             out.append(0)

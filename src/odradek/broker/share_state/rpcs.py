@@ -83,7 +83,7 @@ class StateRpc:
         if isinstance(response, Payload):
             state = cast(SharePartitionState, response.value)
             result.state_epoch, result.start_offset = state.state_epoch, state.start_offset
-            result.discarded_count = state.discarded_count
+            result.gap_summary = state.gap_summary
             if self is READ:
                 result.state_batches = [read.StateBatch(*batch) for batch in state.batches]
             else:
@@ -116,7 +116,7 @@ def _by_topic(partitions: Iterable[tuple[ShareKey, object]]) -> Mapping[Uuid, li
 
 def update_of(data: write.PartitionData) -> StateUpdate:
     batches = batches_of(data.state_batches)
-    return StateUpdate(data.state_epoch, data.leader_epoch, data.start_offset, data.delivery_complete_count, batches, data.discarded_count)
+    return StateUpdate(data.state_epoch, data.leader_epoch, data.start_offset, data.delivery_complete_count, batches, data.gap_summary)
 
 
 def write_data(key: ShareKey, update: StateUpdate) -> write.PartitionData:
@@ -129,7 +129,7 @@ def write_data(key: ShareKey, update: StateUpdate) -> write.PartitionData:
         update.start_offset,
         update.delivery_complete_count,
         batches,
-        update.discarded_count,
+        update.gap_summary,
     )
 
 

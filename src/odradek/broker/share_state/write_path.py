@@ -23,11 +23,11 @@ from odradek.broker.requests.held_response import GatheredResponse
 from odradek.broker.share_state.coordinator import ShareCoordinator
 from odradek.broker.share_state.rpcs import CALLS_PER_TURN_MAX
 from odradek.coordinator.shard import Refusal, Response
-from odradek.coordinator.share.records import DISCARDED_COUNT_SIZE
+from odradek.coordinator.share.records import GAP_SUMMARY_SIZE
 from odradek.coordinator.share.state import UNSET, ShareKey, StateBatch, StateUpdate, coordinator_key
 from odradek.net.frame_connection import FrameConnection
 from odradek.protocol.api_keys import WRITE_SHARE_GROUP_STATE
-from odradek.protocol.extension_tags import DISCARDED_COUNT_TAG
+from odradek.protocol.extension_tags import GAP_SUMMARY_TAG
 from odradek.protocol.field_versions import WRITE_SHARE_GROUP_STATE_DELIVERY_COMPLETE_COUNT_SINCE
 from odradek.wire.frame_cursor import FrameCursor
 from odradek.wire.frame_writing import finished_frame, flexible_response, write_compact_string, write_length
@@ -119,8 +119,8 @@ def _read_update(cursor: FrameCursor, version: i64) -> StateUpdate:
     for _ in range(cursor.array_length(True)):
         batches.append(StateBatch(int(cursor.int64()), int(cursor.int64()), int(cursor.i8()), int(cursor.i16())))
         cursor.skip_tagged_fields()
-    discarded_count = int(cursor.tagged_integer(DISCARDED_COUNT_TAG, DISCARDED_COUNT_SIZE))
-    return StateUpdate(state_epoch, leader_epoch, start_offset, complete_count, batches, discarded_count)
+    gap_summary = int(cursor.tagged_integer(GAP_SUMMARY_TAG, GAP_SUMMARY_SIZE))
+    return StateUpdate(state_epoch, leader_epoch, start_offset, complete_count, batches, gap_summary)
 
 
 def _encode(connection: FrameConnection, correlation_id: i64, topics: list[list[_Write]]) -> bytes:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 
+from odradek.base.share_dlq_names import source_of
 from odradek.cli.acl.arguments import add_action_arguments, add_who_arguments, entry_row, of_authorizer
 from odradek.cli.common.cluster_command import Report, add_cluster_arguments, on_cluster
 from odradek.cli.output.table import TABLE, json_lines
@@ -32,7 +33,9 @@ def run(options: argparse.Namespace) -> int:
         lines: list[str] = []
         is_unsure = False
         for operation, named in options.actions:
-            concerning = AclFilter(resource=named.kind, name=named.name, pattern=PatternType.MATCH)
+            # The ACLs of its source topic decide about a share group's DLQ.
+            is_derived = source_of(named.name) is not None
+            concerning = AclFilter() if is_derived else AclFilter(resource=named.kind, name=named.name, pattern=PatternType.MATCH)
             authorizer = Authorizer(await of_authorizer(admin.acls.list(concerning)))
             # Without `--host`, only ACLs for the wildcard host match.
             verdict = authorizer.verdict(options.principal, options.host or WILDCARD, operation, named.kind, named.name)

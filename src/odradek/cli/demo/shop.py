@@ -95,8 +95,6 @@ class Shop:
             DLQ: NewTopic(partition_count=1, settings={"errors.deadletterqueue.group.enable": "true", **KEEPING_SETTINGS}),
         }
         group = {
-            "share.auto.offset.reset": "earliest",
-            "share.isolation.level": "read_committed",
             "errors.deadletterqueue.topic.name": DLQ,
             "errors.deadletterqueue.copy.record.enable": "true",
         }

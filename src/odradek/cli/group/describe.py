@@ -54,7 +54,7 @@ def _as_data(cluster: ClusterView, group: GroupDescription, rows: Sequence[Parti
         "assignment_epoch": group.assignment_epoch,
         "members": len(group.members),
         "lag": total_lag(row.lag for row in rows),
-        **({"discarded": _total_discarded(rows)} if group.type == SHARE else {}),
+        **({"skipped": _total_skipped(rows)} if group.type == SHARE else {}),
         **broker_data(cluster, group.coordinator_id),
         "partitions": [_share_row(row) if group.type == SHARE else _row(row) for row in rows],
     }
@@ -79,27 +79,26 @@ def _as_lines(cluster: ClusterView, group: GroupDescription, rows: Sequence[Part
     if group.type == SHARE:
         # The members share the partitions, and `group members` shows which ones each reads.
         shared = [{**_share_row(row), "start_offset": _row(row)["current_offset"]} for row in rows]
-        discarded_count = _total_discarded(rows)
-        if not discarded_count:
+        skipped_count = _total_skipped(rows)
+        if not skipped_count:
             return [*lines, *table_lines(_SHARE_COLUMNS, shared, width=width)]
         return [
             *lines,
-            *table_lines((*_SHARE_COLUMNS, "discarded"), shared, width=width),
-            f"rejected or failed records that were archived without a dead letter queue: {discarded_count:,}",
-            "set the group's errors.deadletterqueue.topic.name to keep such records",
+            *table_lines((*_SHARE_COLUMNS, "skipped"), shared, width=width),
+            f"offsets that were deleted before the group had finished them: {skipped_count:,}",
         ]
     # A narrow terminal can drop the member columns, because `group members` also shows the assignments.
     return [*lines, *table_lines(_COLUMNS, [_row(row) for row in rows], dispensable=("member", "host", "client_id"), width=width)]
 
 
-def _total_discarded(rows: Sequence[PartitionLag]) -> int | None:
+def _total_skipped(rows: Sequence[PartitionLag]) -> int | None:
     """Return None if no partition has a count, as on Apache Kafka."""
-    counts = [row.discarded_count for row in rows if row.discarded_count is not None]
+    counts = [row.skipped_count for row in rows if row.skipped_count is not None]
     return sum(counts) if counts else None
 
 
 def _share_row(row: PartitionLag) -> dict[str, object]:
-    return {**_row(row), "discarded": row.discarded_count}
+    return {**_row(row), "skipped": row.skipped_count}
 
 
 def _row(row: PartitionLag) -> dict[str, object]:

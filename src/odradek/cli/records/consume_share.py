@@ -45,7 +45,6 @@ async def consume_share(options: argparse.Namespace) -> int:
     # A context's consumer settings, such as `auto.offset.reset`, are not meant for share groups.
     usable = {name for name, row in SHARE_CONSUMER_SETTINGS.items() if row.acts}
     settings = {
-        "allow.auto.create.topics": False,
         **settings_for(usable, options),
         "group.id": options.share,
         **parse_assignments(options.set, option="--set"),
@@ -65,7 +64,7 @@ async def _print_records(consumer: ShareConsumer, printing: RecordPrinting, left
     while left is None or left > 0:
         records = await consumer.poll(min(left or RECORDS_PER_POLL, RECORDS_PER_POLL), timeout_s=NOTE_AFTER_S if is_note_due else None)
         if is_note_due and not records:
-            print("waiting for records; a new share group starts at the end unless share.auto.offset.reset is set", file=sys.stderr)
+            print("waiting for records", file=sys.stderr)
         is_note_due = False
         # If the output fails or is interrupted, no application has seen these records.
         mark_seen(records, is_seen=False)

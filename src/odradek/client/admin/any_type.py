@@ -79,7 +79,8 @@ async def group_lags(cluster: ClusterView | AdminClient, groups: Collection[Grou
             committed = (
                 None if start is None or start.offset < 0 else Committed(offset=start.offset, leader_epoch=start.leader_epoch, metadata="")
             )
-            rows.append(PartitionLag(partition, committed, end, None, completed_count, None if start is None else start.discarded_count))
+            skipped_count = None if start is None or start.gaps is None else start.gaps.skipped_count
+            rows.append(PartitionLag(partition, committed, end, None, completed_count, skipped_count))
     return lags
 
 

@@ -54,7 +54,7 @@ from odradek.client.share.session import IDLE_S_MAX, ShareSession
 from odradek.config.client import common_settings as common
 from odradek.config.client import consumer_settings as setting
 from odradek.config.client.load import Given
-from odradek.config.client.share_consumer_settings import MAX_POLL_INTERVAL_MS, SHARE_CONSUMER_SETTINGS
+from odradek.config.client.share_consumer_settings import ALLOW_AUTO_CREATE_TOPICS, MAX_POLL_INTERVAL_MS, SHARE_CONSUMER_SETTINGS
 
 log = logging.getLogger("odradek.client")
 
@@ -128,7 +128,7 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
         self._leaders = TopicLeaders(
             requester,
             age_ms_max=values[common.METADATA_MAX_AGE_MS],
-            may_create=values[setting.ALLOW_AUTO_CREATE_TOPICS],
+            may_create=values[ALLOW_AUTO_CREATE_TOPICS],
             on_change=self._background._route,
         )
         coordinator = GroupCoordinator(requester, group_id, values[common.REQUEST_TIMEOUT_MS] / 1_000)

@@ -204,7 +204,7 @@ GROUP_SHARE_DLQ_MANAGER_CLASS_NAME = string(
 ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE = boolean(
     "errors.deadletterqueue.auto.create.topics.enable",
     False,
-    "Whether the broker creates a share group's dead letter topic if it does not exist.",
+    "Whether the broker creates the topic in a share group's errors.deadletterqueue.topic.name if it does not exist.",
     scope=CLUSTER_WIDE,
 )
 

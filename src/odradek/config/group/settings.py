@@ -38,13 +38,13 @@ CONSUMER_SESSION_TIMEOUT_MS = inherited(
 ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE = boolean(
     "errors.deadletterqueue.copy.record.enable",
     False,
-    "Whether this share group's dead letter records contain the original key and value in addition to the headers that locate them.",
+    "Whether this share group's dead letter records contain the original key and value. If unset, only those in automatic DLQs do.",
 )
 
 ERRORS_DEADLETTERQUEUE_TOPIC_NAME = string(
     "errors.deadletterqueue.topic.name",
     "",
-    "The topic for records that this share group rejects or that reach its delivery limit; empty for none.",
+    "The DLQ for this share group's rejected and exhausted records. If unset, brokers create one per topic; empty discards them.",
 )
 
 SHARE_ASSIGNMENT_INTERVAL_MS = inherited(
@@ -62,7 +62,7 @@ SHARE_ASSIGNOR_OFFLOAD_ENABLE = inherited(
 
 SHARE_AUTO_OFFSET_RESET = string(
     "share.auto.offset.reset",
-    "latest",
+    "earliest",
     "Where this share group starts reading: earliest, latest, or by_duration:PnDTnHnMn.nS before now.",
     validator=OffsetResetStrategy(),
 )
@@ -82,7 +82,7 @@ SHARE_HEARTBEAT_INTERVAL_MS = inherited(
 
 SHARE_ISOLATION_LEVEL = string(
     "share.isolation.level",
-    "read_uncommitted",
+    "read_committed",
     "Whether this share group reads records of open and aborted transactions.",
     validator=OneOf(("read_committed", "read_uncommitted")),
 )
@@ -113,7 +113,7 @@ SHARE_REDELIVERY_BACKOFF_MAX_MS = integer(
 
 SHARE_REDELIVERY_BACKOFF_MS = integer(
     "share.redelivery.backoff.ms",
-    0,
+    1_000,
     "The delay before this share group redelivers a record for the first time. It doubles with each attempt; 0 disables it.",
     minimum=0,
     maximum=3_600_000,

@@ -16,7 +16,7 @@ from mypy_extensions import i16, i32, u8
 
 from odradek.coordinator.record import CoordinatorRecord, MessageRecord, RecordTypes, name_of_record
 from odradek.coordinator.share.state import UNSET, ShareKey, SharePartitionState, StateBatch, StateUpdate
-from odradek.protocol.extension_tags import DISCARDED_COUNT_TAG
+from odradek.protocol.extension_tags import GAP_SUMMARY_TAG
 from odradek.protocol.internal_records import share as records
 from odradek.records.key_values import KeyValue, RecordCursor
 from odradek.wire.frame_writing import write_length, write_string_size, write_unsigned_varint
@@ -27,7 +27,7 @@ RECORD_TYPES: Final[RecordTypes] = {
     0: (records.ShareSnapshotKey, records.ShareSnapshotValue),
     1: (records.ShareUpdateKey, records.ShareUpdateValue),
 }
-DISCARDED_COUNT_SIZE: Final = 8
+GAP_SUMMARY_SIZE: Final = 8
 _SNAPSHOT_PREFIX: Final = b"\x00\x00"
 _UPDATE_TYPE: Final = 1
 # A tagged field with tag 0 and four bytes.
@@ -42,7 +42,7 @@ def snapshot(key: ShareKey, state: SharePartitionState, snapshot_epoch: int, *, 
         leader_epoch=state.leader_epoch,
         start_offset=state.start_offset,
         delivery_complete_count=state.delivery_complete_count,
-        discarded_count=state.discarded_count,
+        gap_summary=state.gap_summary,
         create_timestamp=created_ms,
         write_timestamp=written_ms,
         state_batches=[records.ShareSnapshotValueStateBatch(*batch) for batch in state.batches],
@@ -82,20 +82,20 @@ class UpdateRecord(CoordinatorRecord):
         write_i64_be(out, change.start_offset)
         write_state_batches(out, change.batches)
         has_complete_count = change.delivery_complete_count != UNSET
-        has_discarded_count = change.discarded_count != 0
-        write_unsigned_varint(out, int(has_complete_count) + int(has_discarded_count))
+        has_gap_summary = change.gap_summary != 0
+        write_unsigned_varint(out, int(has_complete_count) + int(has_gap_summary))
         if has_complete_count:
             out.write(_COMPLETE_COUNT_TAG)
             write_i32_be(out, i32(change.delivery_complete_count))
-        if has_discarded_count:
-            write_discarded_count(out, change.discarded_count)
+        if has_gap_summary:
+            write_gap_summary(out, change.gap_summary)
         return out.getvalue()
 
 
-def write_discarded_count(out: BytesWriter, count: int) -> None:
+def write_gap_summary(out: BytesWriter, count: int) -> None:
     """Append the tagged field, as both the update record and WriteShareGroupState encode it."""
-    write_unsigned_varint(out, DISCARDED_COUNT_TAG)
-    write_unsigned_varint(out, DISCARDED_COUNT_SIZE)
+    write_unsigned_varint(out, GAP_SUMMARY_TAG)
+    write_unsigned_varint(out, GAP_SUMMARY_SIZE)
     write_i64_be(out, count)
 
 

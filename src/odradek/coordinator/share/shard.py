@@ -61,7 +61,7 @@ class _Stored:
         self.leader_epoch = 0
         self.start_offset = UNSET
         self.delivery_complete_count = UNSET
-        self.discarded_count = 0
+        self.gap_summary = 0
         self.batches: list[StateBatch] = []
         # The highest leader epoch seen. Unlike `leader_epoch`, it survives an initialization.
         self.fencing_leader_epoch = 0
@@ -75,7 +75,7 @@ class _Stored:
         self.batches = combine(self.batches, self.start_offset)
         batches = tuple(self.batches)
         return SharePartitionState(
-            self.state_epoch, self.start_offset, batches, self.delivery_complete_count, self.leader_epoch, self.discarded_count
+            self.state_epoch, self.start_offset, batches, self.delivery_complete_count, self.leader_epoch, self.gap_summary
         )
 
 
@@ -141,9 +141,9 @@ class ShareShard:
         elif start_offset == stored.start_offset:
             count = max(count, stored.delivery_complete_count)
         # Only an increase is stored, so that other updates have exactly Kafka's bytes.
-        discarded_count = update.discarded_count if update.discarded_count > stored.discarded_count else 0
+        gap_summary = update.gap_summary if update.gap_summary > stored.gap_summary else 0
         batches = combine(update.batches, start_offset)
-        change = StateUpdate(stored.state_epoch, stored.leader_epoch, start_offset, count, batches, discarded_count)
+        change = StateUpdate(stored.state_epoch, stored.leader_epoch, start_offset, count, batches, gap_summary)
         return Outcome([self._record(key, stored, change, now)], [(ticket, ACCEPTED)])
 
     def summarize(self, ticket: Ticket, key: ShareKey) -> Outcome:
@@ -192,9 +192,9 @@ class ShareShard:
             return share_records.UpdateRecord(key, change, stored.snapshot_epoch)
         start_offset = max(change.start_offset, stored.start_offset)
         batches = tuple(combine([*stored.batches, *change.batches], start_offset))
-        discarded_count = max(change.discarded_count, stored.discarded_count)
+        gap_summary = max(change.gap_summary, stored.gap_summary)
         state = SharePartitionState(
-            stored.state_epoch, start_offset, batches, change.delivery_complete_count, change.leader_epoch, discarded_count
+            stored.state_epoch, start_offset, batches, change.delivery_complete_count, change.leader_epoch, gap_summary
         )
         return share_records.snapshot(key, state, stored.snapshot_epoch + 1, created_ms=now.wall_ms, written_ms=now.wall_ms)
 
@@ -224,9 +224,7 @@ class ShareShard:
                 return
         elif isinstance(value, records.ShareUpdateValue):
             batches = [StateBatch(it.first_offset, it.last_offset, it.delivery_state, it.delivery_count) for it in value.state_batches]
-            change = StateUpdate(
-                UNSET, value.leader_epoch, value.start_offset, value.delivery_complete_count, batches, value.discarded_count
-            )
+            change = StateUpdate(UNSET, value.leader_epoch, value.start_offset, value.delivery_complete_count, batches, value.gap_summary)
             self._replay_update(key, change, value.snapshot_epoch, offset)
         elif isinstance(record_key, records.ShareSnapshotKey):
             self._stored.pop(key, None)
@@ -239,7 +237,7 @@ class ShareShard:
         stored.leader_epoch = value.leader_epoch
         stored.start_offset = value.start_offset
         stored.delivery_complete_count = value.delivery_complete_count
-        stored.discarded_count = value.discarded_count
+        stored.gap_summary = value.gap_summary
         stored.batches = [StateBatch(it.first_offset, it.last_offset, it.delivery_state, it.delivery_count) for it in value.state_batches]
         stored.fencing_leader_epoch = value.leader_epoch if before is None else max(value.leader_epoch, before.fencing_leader_epoch)
         stored.created_ms = value.create_timestamp
@@ -258,7 +256,7 @@ class ShareShard:
             stored.leader_epoch = change.leader_epoch
             stored.fencing_leader_epoch = max(stored.fencing_leader_epoch, change.leader_epoch)
         stored.delivery_complete_count = change.delivery_complete_count
-        stored.discarded_count = max(stored.discarded_count, change.discarded_count)
+        stored.gap_summary = max(stored.gap_summary, change.gap_summary)
         stored.batches += change.batches
         stored.updates_count += 1
 

@@ -40,7 +40,7 @@ class StateUpdate(NamedTuple):
     """A change that the leader of a share partition persists.
 
     `delivery_complete_count` is the number of acknowledged or archived offsets at or after the start offset.
-    `discarded_count` is the number of records that were archived without a dead letter queue, since the state was initialized.
+    `gap_summary` is a packed `GapSummary` of the offsets that were deleted before the group had finished them.
     """
 
     state_epoch: int
@@ -48,7 +48,7 @@ class StateUpdate(NamedTuple):
     start_offset: int
     delivery_complete_count: int
     batches: Sequence[StateBatch]
-    discarded_count: int = 0
+    gap_summary: int = 0
 
 
 class SharePartitionState(NamedTuple):
@@ -62,7 +62,7 @@ class SharePartitionState(NamedTuple):
     batches: tuple[StateBatch, ...] = ()
     delivery_complete_count: int = UNSET
     leader_epoch: int = 0
-    discarded_count: int = 0
+    gap_summary: int = 0
 
 
 @lru_cache(maxsize=PLACES_KEPT_MAX)

@@ -104,7 +104,7 @@ class ShareSnapshotValue(Structure):
         "create_timestamp",
         "write_timestamp",
         "state_batches",
-        "discarded_count",
+        "gap_summary",
     )
 
     def __init__(
@@ -117,7 +117,7 @@ class ShareSnapshotValue(Structure):
         create_timestamp: int = 0,
         write_timestamp: int = 0,
         state_batches: list[ShareSnapshotValueStateBatch] = FRESH,
-        discarded_count: int = 0,
+        gap_summary: int = 0,
     ) -> None:
         self.snapshot_epoch = snapshot_epoch
         self.state_epoch = state_epoch
@@ -127,7 +127,7 @@ class ShareSnapshotValue(Structure):
         self.create_timestamp = create_timestamp
         self.write_timestamp = write_timestamp
         self.state_batches = [] if state_batches is FRESH else state_batches
-        self.discarded_count = discarded_count
+        self.gap_summary = gap_summary
 
     def encode(self, out: bytearray, version: int) -> None:
         if version < 0 or version > 0:
@@ -144,11 +144,11 @@ class ShareSnapshotValue(Structure):
                 value = bytearray()
                 value += _LAYOUT_3.pack(self.delivery_complete_count)
                 write_tagged_field(tagged, 0, value)
-            if self.discarded_count != 0:
+            if self.gap_summary != 0:
                 count += 1
                 value = bytearray()
-                value += _LAYOUT_4.pack(self.discarded_count)
-                write_tagged_field(tagged, 23002, value)
+                value += _LAYOUT_4.pack(self.gap_summary)
+                write_tagged_field(tagged, 23009, value)
             out.append(count)
             out += tagged
         except UNENCODABLE as error:
@@ -167,21 +167,21 @@ class ShareSnapshotValue(Structure):
                 state_batches_element, position = ShareSnapshotValueStateBatch.decode(data, position, version)
                 state_batches.append(state_batches_element)
             delivery_complete_count: int = -1
-            discarded_count: int = 0
+            gap_summary: int = 0
             count, position = read_unsigned_varint(data, position)
             for _ in range(count):
                 tag, position, end = read_tag(data, position)
                 if tag == 0:
                     (delivery_complete_count,) = _LAYOUT_3.unpack_from(data, position)
                     position += 4
-                elif tag == 23002:
-                    (discarded_count,) = _LAYOUT_4.unpack_from(data, position)
+                elif tag == 23009:
+                    (gap_summary,) = _LAYOUT_4.unpack_from(data, position)
                     position += 8
                 else:
                     position = end
                 if position != end:
                     raise tag_size_mismatch(cls.__name__, tag)
-            return cls(snapshot_epoch, state_epoch, leader_epoch, start_offset, delivery_complete_count, create_timestamp, write_timestamp, state_batches, discarded_count), position
+            return cls(snapshot_epoch, state_epoch, leader_epoch, start_offset, delivery_complete_count, create_timestamp, write_timestamp, state_batches, gap_summary), position
         except MALFORMED as error:
             raise malformed(cls.NAME, version, error) from error
 
@@ -259,7 +259,7 @@ class ShareUpdateValue(Structure):
     VERSION_MAX: ClassVar[int] = 0
     FLEXIBLE_VERSION_MIN: ClassVar[int] = 0
 
-    __slots__ = ("snapshot_epoch", "leader_epoch", "start_offset", "delivery_complete_count", "state_batches", "discarded_count")
+    __slots__ = ("snapshot_epoch", "leader_epoch", "start_offset", "delivery_complete_count", "state_batches", "gap_summary")
 
     def __init__(
         self,
@@ -268,14 +268,14 @@ class ShareUpdateValue(Structure):
         start_offset: int = 0,
         delivery_complete_count: int = -1,
         state_batches: list[ShareUpdateValueStateBatch] = FRESH,
-        discarded_count: int = 0,
+        gap_summary: int = 0,
     ) -> None:
         self.snapshot_epoch = snapshot_epoch
         self.leader_epoch = leader_epoch
         self.start_offset = start_offset
         self.delivery_complete_count = delivery_complete_count
         self.state_batches = [] if state_batches is FRESH else state_batches
-        self.discarded_count = discarded_count
+        self.gap_summary = gap_summary
 
     def encode(self, out: bytearray, version: int) -> None:
         if version < 0 or version > 0:
@@ -292,11 +292,11 @@ class ShareUpdateValue(Structure):
                 value = bytearray()
                 value += _LAYOUT_3.pack(self.delivery_complete_count)
                 write_tagged_field(tagged, 0, value)
-            if self.discarded_count != 0:
+            if self.gap_summary != 0:
                 count += 1
                 value = bytearray()
-                value += _LAYOUT_4.pack(self.discarded_count)
-                write_tagged_field(tagged, 23002, value)
+                value += _LAYOUT_4.pack(self.gap_summary)
+                write_tagged_field(tagged, 23009, value)
             out.append(count)
             out += tagged
         except UNENCODABLE as error:
@@ -315,21 +315,21 @@ class ShareUpdateValue(Structure):
                 state_batches_element, position = ShareUpdateValueStateBatch.decode(data, position, version)
                 state_batches.append(state_batches_element)
             delivery_complete_count: int = -1
-            discarded_count: int = 0
+            gap_summary: int = 0
             count, position = read_unsigned_varint(data, position)
             for _ in range(count):
                 tag, position, end = read_tag(data, position)
                 if tag == 0:
                     (delivery_complete_count,) = _LAYOUT_3.unpack_from(data, position)
                     position += 4
-                elif tag == 23002:
-                    (discarded_count,) = _LAYOUT_4.unpack_from(data, position)
+                elif tag == 23009:
+                    (gap_summary,) = _LAYOUT_4.unpack_from(data, position)
                     position += 8
                 else:
                     position = end
                 if position != end:
                     raise tag_size_mismatch(cls.__name__, tag)
-            return cls(snapshot_epoch, leader_epoch, start_offset, delivery_complete_count, state_batches, discarded_count), position
+            return cls(snapshot_epoch, leader_epoch, start_offset, delivery_complete_count, state_batches, gap_summary), position
         except MALFORMED as error:
             raise malformed(cls.NAME, version, error) from error
 

@@ -108,11 +108,11 @@ class DescribeShareGroupOffsetsRequest(Structure):
     VERSION_MAX: ClassVar[int] = 1
     FLEXIBLE_VERSION_MIN: ClassVar[int] = 0
 
-    __slots__ = ("groups", "include_discarded")
+    __slots__ = ("groups", "include_gaps")
 
-    def __init__(self, groups: list[DescribeShareGroupOffsetsRequestGroup] = FRESH, include_discarded: bool = False) -> None:
+    def __init__(self, groups: list[DescribeShareGroupOffsetsRequestGroup] = FRESH, include_gaps: bool = False) -> None:
         self.groups = [] if groups is FRESH else groups
-        self.include_discarded = include_discarded
+        self.include_gaps = include_gaps
 
     def encode(self, out: bytearray, version: int) -> None:
         if version < 0 or version > 1:
@@ -123,11 +123,11 @@ class DescribeShareGroupOffsetsRequest(Structure):
                 groups_element.encode(out, version)
             count = 0
             tagged = bytearray()
-            if self.include_discarded:
+            if self.include_gaps:
                 count += 1
                 value = bytearray()
-                value += _LAYOUT_0.pack(self.include_discarded)
-                write_tagged_field(tagged, 23003, value)
+                value += _LAYOUT_0.pack(self.include_gaps)
+                write_tagged_field(tagged, 23010, value)
             out.append(count)
             out += tagged
         except UNENCODABLE as error:
@@ -143,18 +143,18 @@ class DescribeShareGroupOffsetsRequest(Structure):
             for _ in range(count):
                 groups_element, position = DescribeShareGroupOffsetsRequestGroup.decode(data, position, version)
                 groups.append(groups_element)
-            include_discarded: bool = False
+            include_gaps: bool = False
             count, position = read_unsigned_varint(data, position)
             for _ in range(count):
                 tag, position, end = read_tag(data, position)
-                if tag == 23003:
-                    (include_discarded,) = _LAYOUT_0.unpack_from(data, position)
+                if tag == 23010:
+                    (include_gaps,) = _LAYOUT_0.unpack_from(data, position)
                     position += 1
                 else:
                     position = end
                 if position != end:
                     raise tag_size_mismatch(cls.__name__, tag)
-            return cls(groups, include_discarded), position
+            return cls(groups, include_gaps), position
         except MALFORMED as error:
             raise malformed(cls.NAME, version, error) from error
 
@@ -162,7 +162,7 @@ class DescribeShareGroupOffsetsRequest(Structure):
 class DescribeShareGroupOffsetsResponsePartition(Structure):
     """Part of DescribeShareGroupOffsetsResponse, versions 0 to 1."""
 
-    __slots__ = ("partition_index", "start_offset", "leader_epoch", "lag", "error_code", "error_message", "discarded")
+    __slots__ = ("partition_index", "start_offset", "leader_epoch", "lag", "error_code", "error_message", "gaps")
 
     def __init__(
         self,
@@ -172,7 +172,7 @@ class DescribeShareGroupOffsetsResponsePartition(Structure):
         lag: int = -1,
         error_code: int = 0,
         error_message: str | None = None,
-        discarded: int = -1,
+        gaps: int = -1,
     ) -> None:
         self.partition_index = partition_index
         self.start_offset = start_offset
@@ -180,7 +180,7 @@ class DescribeShareGroupOffsetsResponsePartition(Structure):
         self.lag = lag
         self.error_code = error_code
         self.error_message = error_message
-        self.discarded = discarded
+        self.gaps = gaps
 
     def encode(self, out: bytearray, version: int) -> None:
         if version >= 1:
@@ -190,11 +190,11 @@ class DescribeShareGroupOffsetsResponsePartition(Structure):
         write_compact_nullable_string(out, self.error_message)
         count = 0
         tagged = bytearray()
-        if self.discarded != -1:
+        if self.gaps != -1:
             count += 1
             value = bytearray()
-            value += _LAYOUT_3.pack(self.discarded)
-            write_tagged_field(tagged, 23004, value)
+            value += _LAYOUT_3.pack(self.gaps)
+            write_tagged_field(tagged, 23011, value)
         out.append(count)
         out += tagged
 
@@ -208,18 +208,18 @@ class DescribeShareGroupOffsetsResponsePartition(Structure):
             position += 18
             lag = -1
         error_message, position = read_compact_nullable_string(data, position)
-        discarded: int = -1
+        gaps: int = -1
         count, position = read_unsigned_varint(data, position)
         for _ in range(count):
             tag, position, end = read_tag(data, position)
-            if tag == 23004:
-                (discarded,) = _LAYOUT_3.unpack_from(data, position)
+            if tag == 23011:
+                (gaps,) = _LAYOUT_3.unpack_from(data, position)
                 position += 8
             else:
                 position = end
             if position != end:
                 raise tag_size_mismatch(cls.__name__, tag)
-        return cls(partition_index, start_offset, leader_epoch, lag, error_code, error_message, discarded), position
+        return cls(partition_index, start_offset, leader_epoch, lag, error_code, error_message, gaps), position
 
 
 class DescribeShareGroupOffsetsResponseTopic(Structure):

@@ -153,7 +153,7 @@ class StateBatch(Structure):
 class PartitionResult(Structure):
     """Part of ReadShareGroupStateResponse, version 0."""
 
-    __slots__ = ("partition", "error_code", "error_message", "state_epoch", "start_offset", "state_batches", "discarded_count")
+    __slots__ = ("partition", "error_code", "error_message", "state_epoch", "start_offset", "state_batches", "gap_summary")
 
     def __init__(
         self,
@@ -163,7 +163,7 @@ class PartitionResult(Structure):
         state_epoch: int = 0,
         start_offset: int = 0,
         state_batches: list[StateBatch] = FRESH,
-        discarded_count: int = 0,
+        gap_summary: int = 0,
     ) -> None:
         self.partition = partition
         self.error_code = error_code
@@ -171,7 +171,7 @@ class PartitionResult(Structure):
         self.state_epoch = state_epoch
         self.start_offset = start_offset
         self.state_batches = [] if state_batches is FRESH else state_batches
-        self.discarded_count = discarded_count
+        self.gap_summary = gap_summary
 
     def encode(self, out: bytearray, version: int) -> None:
         out += _LAYOUT_3.pack(self.partition, self.error_code)
@@ -182,11 +182,11 @@ class PartitionResult(Structure):
             state_batches_element.encode(out, version)
         count = 0
         tagged = bytearray()
-        if self.discarded_count != 0:
+        if self.gap_summary != 0:
             count += 1
             value = bytearray()
-            value += _LAYOUT_5.pack(self.discarded_count)
-            write_tagged_field(tagged, 23002, value)
+            value += _LAYOUT_5.pack(self.gap_summary)
+            write_tagged_field(tagged, 23009, value)
         out.append(count)
         out += tagged
 
@@ -202,18 +202,18 @@ class PartitionResult(Structure):
         for _ in range(count):
             state_batches_element, position = StateBatch.decode(data, position, version)
             state_batches.append(state_batches_element)
-        discarded_count: int = 0
+        gap_summary: int = 0
         count, position = read_unsigned_varint(data, position)
         for _ in range(count):
             tag, position, end = read_tag(data, position)
-            if tag == 23002:
-                (discarded_count,) = _LAYOUT_5.unpack_from(data, position)
+            if tag == 23009:
+                (gap_summary,) = _LAYOUT_5.unpack_from(data, position)
                 position += 8
             else:
                 position = end
             if position != end:
                 raise tag_size_mismatch(cls.__name__, tag)
-        return cls(partition, error_code, error_message, state_epoch, start_offset, state_batches, discarded_count), position
+        return cls(partition, error_code, error_message, state_epoch, start_offset, state_batches, gap_summary), position
 
 
 class ReadStateResult(Structure):

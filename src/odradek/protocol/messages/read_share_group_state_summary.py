@@ -135,7 +135,7 @@ class PartitionResult(Structure):
         "leader_epoch",
         "start_offset",
         "delivery_complete_count",
-        "discarded_count",
+        "gap_summary",
     )
 
     def __init__(
@@ -147,7 +147,7 @@ class PartitionResult(Structure):
         leader_epoch: int = 0,
         start_offset: int = 0,
         delivery_complete_count: int = -1,
-        discarded_count: int = 0,
+        gap_summary: int = 0,
     ) -> None:
         self.partition = partition
         self.error_code = error_code
@@ -156,7 +156,7 @@ class PartitionResult(Structure):
         self.leader_epoch = leader_epoch
         self.start_offset = start_offset
         self.delivery_complete_count = delivery_complete_count
-        self.discarded_count = discarded_count
+        self.gap_summary = gap_summary
 
     def encode(self, out: bytearray, version: int) -> None:
         out += _LAYOUT_2.pack(self.partition, self.error_code)
@@ -167,11 +167,11 @@ class PartitionResult(Structure):
             out += _LAYOUT_4.pack(self.state_epoch, self.leader_epoch, self.start_offset)
         count = 0
         tagged = bytearray()
-        if self.discarded_count != 0:
+        if self.gap_summary != 0:
             count += 1
             value = bytearray()
-            value += _LAYOUT_5.pack(self.discarded_count)
-            write_tagged_field(tagged, 23002, value)
+            value += _LAYOUT_5.pack(self.gap_summary)
+            write_tagged_field(tagged, 23009, value)
         out.append(count)
         out += tagged
 
@@ -187,18 +187,18 @@ class PartitionResult(Structure):
             state_epoch, leader_epoch, start_offset = _LAYOUT_4.unpack_from(data, position)
             position += 16
             delivery_complete_count = -1
-        discarded_count: int = 0
+        gap_summary: int = 0
         count, position = read_unsigned_varint(data, position)
         for _ in range(count):
             tag, position, end = read_tag(data, position)
-            if tag == 23002:
-                (discarded_count,) = _LAYOUT_5.unpack_from(data, position)
+            if tag == 23009:
+                (gap_summary,) = _LAYOUT_5.unpack_from(data, position)
                 position += 8
             else:
                 position = end
             if position != end:
                 raise tag_size_mismatch(cls.__name__, tag)
-        return cls(partition, error_code, error_message, state_epoch, leader_epoch, start_offset, delivery_complete_count, discarded_count), position
+        return cls(partition, error_code, error_message, state_epoch, leader_epoch, start_offset, delivery_complete_count, gap_summary), position
 
 
 class ReadStateSummaryResult(Structure):

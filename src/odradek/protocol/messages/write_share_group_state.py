@@ -50,15 +50,7 @@ class StateBatch(Structure):
 class PartitionData(Structure):
     """Part of WriteShareGroupStateRequest, versions 0 to 1."""
 
-    __slots__ = (
-        "partition",
-        "state_epoch",
-        "leader_epoch",
-        "start_offset",
-        "delivery_complete_count",
-        "state_batches",
-        "discarded_count",
-    )
+    __slots__ = ("partition", "state_epoch", "leader_epoch", "start_offset", "delivery_complete_count", "state_batches", "gap_summary")
 
     def __init__(
         self,
@@ -68,7 +60,7 @@ class PartitionData(Structure):
         start_offset: int = 0,
         delivery_complete_count: int = -1,
         state_batches: list[StateBatch] = FRESH,
-        discarded_count: int = 0,
+        gap_summary: int = 0,
     ) -> None:
         self.partition = partition
         self.state_epoch = state_epoch
@@ -76,7 +68,7 @@ class PartitionData(Structure):
         self.start_offset = start_offset
         self.delivery_complete_count = delivery_complete_count
         self.state_batches = [] if state_batches is FRESH else state_batches
-        self.discarded_count = discarded_count
+        self.gap_summary = gap_summary
 
     def encode(self, out: bytearray, version: int) -> None:
         if version >= 1:
@@ -88,11 +80,11 @@ class PartitionData(Structure):
             state_batches_element.encode(out, version)
         count = 0
         tagged = bytearray()
-        if self.discarded_count != 0:
+        if self.gap_summary != 0:
             count += 1
             value = bytearray()
-            value += _LAYOUT_3.pack(self.discarded_count)
-            write_tagged_field(tagged, 23002, value)
+            value += _LAYOUT_3.pack(self.gap_summary)
+            write_tagged_field(tagged, 23009, value)
         out.append(count)
         out += tagged
 
@@ -110,18 +102,18 @@ class PartitionData(Structure):
         for _ in range(count):
             state_batches_element, position = StateBatch.decode(data, position, version)
             state_batches.append(state_batches_element)
-        discarded_count: int = 0
+        gap_summary: int = 0
         count, position = read_unsigned_varint(data, position)
         for _ in range(count):
             tag, position, end = read_tag(data, position)
-            if tag == 23002:
-                (discarded_count,) = _LAYOUT_3.unpack_from(data, position)
+            if tag == 23009:
+                (gap_summary,) = _LAYOUT_3.unpack_from(data, position)
                 position += 8
             else:
                 position = end
             if position != end:
                 raise tag_size_mismatch(cls.__name__, tag)
-        return cls(partition, state_epoch, leader_epoch, start_offset, delivery_complete_count, state_batches, discarded_count), position
+        return cls(partition, state_epoch, leader_epoch, start_offset, delivery_complete_count, state_batches, gap_summary), position
 
 
 class WriteStateData(Structure):

@@ -6,12 +6,11 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
+from odradek.base.share_dlq_names import RESOLVED_ROLE, RETRY_ROLE, companion_name
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.consumer.core.reading_plan import OffsetRange
-from odradek.client.dead_letters.core.retry_route import RETRY_TOPIC_SUFFIX
 from odradek.security.acl import AclOperation
 from odradek.toolkit.dead_letters.reading import Ranges
-from odradek.toolkit.dead_letters.resolution import OVERFLOW_SUFFIX
 
 # The partitions of a topic share this number.
 NEWEST_RECORDS_MAX: Final = 1_000
@@ -20,7 +19,7 @@ _LIKELY_NAME: Final = re.compile("dead|dlq|dlt|fail|error", re.IGNORECASE)
 
 def likely_topics(names: Iterable[str]) -> list[str]:
     known = set(names)
-    companions = {name + suffix for name in known for suffix in (OVERFLOW_SUFFIX, RETRY_TOPIC_SUFFIX)}
+    companions = {companion_name(name, role) for name in known for role in (RESOLVED_ROLE, RETRY_ROLE)}
     return sorted(filter(_LIKELY_NAME.search, known - companions))
 
 

@@ -17,6 +17,7 @@ from typing import Final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
+from odradek.base.share_dlq_names import RESOLVED_ROLE, companion_name
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.offset_calls import CommitOffsets, Committed
 from odradek.client.admin.core.topic_calls import NewTopic
@@ -33,7 +34,6 @@ from odradek.client.producer.producer import Producer
 from odradek.toolkit.dead_letters.reading import read_pages, stored_ranges
 
 GROUP_SUFFIX: Final = ".dead-letters"
-OVERFLOW_SUFFIX: Final = ".resolved"
 COMMIT_TIMEOUT_S: Final = 30
 # The default of the brokers' offset.metadata.max.bytes.
 _METADATA_CHARACTERS_MAX: Final = 4_096
@@ -138,7 +138,7 @@ def _overflow_key(topic: TopicDescription, owner: Owner, partition: int) -> byte
 
 async def _read_overflow(admin: AdminClient, topic: TopicDescription, key: bytes, offset: int) -> OffsetSet:
     """Compaction may have replaced the record at `offset` with a later one, which has at least the same offsets."""
-    name = topic.name + OVERFLOW_SUFFIX
+    name = companion_name(topic.name, RESOLVED_ROLE)
     overflow_topic = (await admin.describe_topics([name])).topics[name]
     if overflow_topic.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
         return OffsetSet()
@@ -155,7 +155,7 @@ async def _read_overflow(admin: AdminClient, topic: TopicDescription, key: bytes
 
 
 async def _write_overflow(admin: AdminClient, topic: TopicDescription, key: bytes, resolved: OffsetSet, new_producer: NewProducer) -> int:
-    name = topic.name + OVERFLOW_SUFFIX
+    name = companion_name(topic.name, RESOLVED_ROLE)
     try:
         if not (await admin.describe_topics([name])).topics[name].partitions:
             (await admin.create_topics({name: NewTopic(partition_count=1, settings=_OVERFLOW_SETTINGS)})).single()

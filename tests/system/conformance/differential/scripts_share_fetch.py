@@ -27,8 +27,12 @@ def prepare(exchange, *batch_sizes, partition_count=1, **settings):
     """Create a topic with these batches in partition 0, and a group that starts at its beginning. Returns the topic id."""
     topic = make_topic(exchange, partition_count=partition_count)
     fill(exchange, topic, [batch(*["x"] * size) for size in batch_sizes])
-    settings = {"auto_offset_reset": "earliest", **settings}
+    settings = {"auto_offset_reset": "earliest", "isolation_level": "read_uncommitted", **settings}
     configs = [AlterableConfig(f"share.{name.replace('_', '.')}", 0, str(value)) for name, value in settings.items()]
+    configs.append(AlterableConfig("errors.deadletterqueue.topic.name", 0, ""))
+    # Kafka has no backoff, and rejects the setting.
+    no_backoff = AlterConfigsResource(ResourceType.GROUP, topic, [AlterableConfig("share.redelivery.backoff.ms", 0, "0")])
+    exchange.quietly(IncrementalAlterConfigsRequest([no_backoff]), 1)
     changed = exchange.quietly(IncrementalAlterConfigsRequest([AlterConfigsResource(ResourceType.GROUP, topic, configs)]), 1)
     assert changed.responses[0].error_code == 0, changed
     settle(exchange)

@@ -50,7 +50,16 @@ class ShareFetches(Generator):
         # By member id: the next epoch of its session, and the offset ranges that it holds.
         self._epochs, self._held = {}, {"a": [], "b": []}
         await set_config(self.sequence, GROUP, self.sequence.group, "share.auto.offset.reset", "earliest")
+        await self._set_kafkas_defaults()
         await set_config(self.sequence, GROUP, self.sequence.group, "share.delivery.count.limit", self.pick("2", "5"))
+
+    async def _set_kafkas_defaults(self):
+        await set_config(self.sequence, GROUP, self.sequence.group, "share.isolation.level", "read_uncommitted")
+        await set_config(self.sequence, GROUP, self.sequence.group, "errors.deadletterqueue.topic.name", "")
+        # Kafka has no backoff, and rejects the setting.
+        backoff = {"name": "share.redelivery.backoff.ms", "value": "0"}
+        resource = {"resource_type": GROUP, "resource_name": self.sequence.group, "configs": [backoff]}
+        await self.sequence.clients[1].call("IncrementalAlterConfigs", {"resources": [resource]}, self.sequence.cluster.live[0])
 
     async def check_state(self):
         """Also closes the sessions. Whether a broker that stops still stores their released records depends on timing."""

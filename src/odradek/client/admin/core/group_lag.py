@@ -32,7 +32,7 @@ class PartitionLag:
     # In a share group, `committed` is the start offset, and this many records after it are already complete.
     completed_count: int = 0
     # The records that a share group has archived without a dead letter queue.
-    discarded_count: int | None = None
+    skipped_count: int | None = None
 
     @property
     def lag(self) -> int | None:

@@ -30,6 +30,7 @@ from odradek.protocol.messages.describe_share_group_offsets import (
     DescribeShareGroupOffsetsResponse,
 )
 from odradek.protocol.messages.share_group_describe import ShareGroupDescribeRequest, ShareGroupDescribeResponse
+from odradek.protocol.share_gaps import GapSummary
 
 SHARE: str = "Share"
 
@@ -67,13 +68,13 @@ class ShareGroupDescription:
 class ShareStart:
     """The start offset, below which all records are complete. `lag` is None if the coordinator does not report it.
 
-    `discarded_count` is the number of records that were archived without a dead letter queue. Apache Kafka does not report it.
+    `gaps` counts the offsets that were deleted before the group had finished them. Apache Kafka does not report it.
     """
 
     offset: int
     lag: int | None
     leader_epoch: int | None = field(default=None, compare=False)
-    discarded_count: int | None = field(default=None, compare=False)
+    gaps: GapSummary | None = field(default=None, compare=False)
 
 
 @final
@@ -135,7 +136,7 @@ class FetchShareStarts:
     def asks(self, keys: Collection[str]) -> Iterator[Ask[str]]:
         for part in in_parts(keys):
             groups = [DescribeShareGroupOffsetsRequestGroup(group_id, None) for group_id in part]
-            yield Ask(DescribeShareGroupOffsetsRequest(groups=groups, include_discarded=True), DescribeShareGroupOffsetsResponse, part)
+            yield Ask(DescribeShareGroupOffsetsRequest(groups=groups, include_gaps=True), DescribeShareGroupOffsetsResponse, part)
 
     def read(self, node_id: int, ask: Ask[str], response: Message) -> ApiResult[str, Mapping[TopicPartition, ShareStart]]:
         assert isinstance(response, DescribeShareGroupOffsetsResponse)
@@ -153,7 +154,7 @@ class FetchShareStarts:
                     one.start_offset,
                     one.lag if one.lag >= 0 else None,
                     one.leader_epoch if one.leader_epoch >= 0 else None,
-                    one.discarded if one.discarded >= 0 else None,
+                    GapSummary.unpack(one.gaps) if one.gaps >= 0 else None,
                 )
                 for topic in group.topics
                 for one in topic.partitions

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
-from typing import Final, final
+from typing import final
 
 from odradek.base.errors import ExplainedError
 from odradek.base.identifiers import TopicPartition
+from odradek.base.share_dlq_names import RETRY_ROLE, companion_name
 from odradek.client.connection.core.cluster import TopicDescription
-
-# A group that also subscribes to its DLQ's name with this suffix gets its retries there.
-RETRY_TOPIC_SUFFIX: Final = ".retry"
 
 
 @final
@@ -34,7 +32,8 @@ class RetryRoute:
 
     @property
     def retry_topic(self) -> str:
-        return self.dlq_topic + RETRY_TOPIC_SUFFIX
+        """A group that also subscribes to this topic gets its retries there."""
+        return companion_name(self.dlq_topic, RETRY_ROLE)
 
     @property
     def _inputs(self) -> frozenset[str]:
