@@ -37,7 +37,7 @@ from odradek.registry.leadership import Leadership
 from odradek.registry.schema_reader import SchemaReader
 from odradek.schema.compatibility import CompatibilityLevel
 from odradek.schema.formats import former_normal_text, under_policy
-from odradek.schema.parsed_schema import ParsedSchema
+from odradek.schema.parsed_schema import ParsedSchema, SchemaType
 
 Response = TypeVar("Response")
 
@@ -161,6 +161,7 @@ class Registry:
         if not is_import and not is_forced:
             earlier = self._earlier_versions(subject, config)
             messages = await self._incompatible(earlier, content, parsed, config)
+            messages = messages or await self._reused_numbers(subject, content, parsed, config)
             if messages:
                 raise incompatible(self.rules.incompatible_code, subject, messages)
             if paths := unchecked_paths(earlier, content, config):
@@ -224,6 +225,13 @@ class Registry:
                 return [*reserved, *messages_for(old, differences, config)]
         return reserved
 
+    async def _reused_numbers(self, subject: str, content: Content, parsed: ParsedSchema, config: SubjectConfig) -> list[str]:
+        if parsed.schema_type is not SchemaType.PROTOBUF or level_of(config) is CompatibilityLevel.NONE:
+            return []
+        from odradek.registry.number_reuse import reused_number_messages
+
+        return await reused_number_messages(self.state.versions(subject), content, parsed, config, self.parsed)
+
     async def incompatibilities(self, subject: str, request: SchemaRequest, version: int | None, *, normalize: bool) -> list[str]:
         """Check a schema against one version or the latest. With None, check it against all that the compatibility level covers.
 
@@ -235,7 +243,10 @@ class Registry:
         versions = self.state.versions(subject)
         if version is not None:
             versions = versions[-1:] if version == LATEST else [one for one in versions if one.version == version]
-        return await self._incompatible(versions, content, parsed, config)
+        messages = await self._incompatible(versions, content, parsed, config)
+        if not messages and version in (None, LATEST):
+            return await self._reused_numbers(subject, content, parsed, config)
+        return messages
 
     async def change(self, decide: Callable[[], tuple[Response, Sequence[TopicRecord]]]) -> Response:
         """Run `decide` with exclusive write access, and write the records that it returns.

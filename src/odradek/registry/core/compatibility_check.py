@@ -20,11 +20,16 @@ UNCHECKED_PATHS_LENGTH_MAX: Final = 1_000
 
 def compared_with(versions: Sequence[SchemaVersion], content: Content, config: SubjectConfig) -> Sequence[SchemaVersion]:
     """The live versions that the subject's compatibility level covers, newest first."""
+    return compared_versions(level_of(config), in_same_group(versions, content, config))
+
+
+def in_same_group(versions: Sequence[SchemaVersion], content: Content, config: SubjectConfig) -> Sequence[SchemaVersion]:
+    """The versions in the compatibility group of `content`, or all if the subject has no groups."""
     group = config.compatibility_group
-    if group:
-        wanted = _property(content.metadata, group)
-        versions = [one for one in versions if _property(one.content.metadata, group) == wanted]
-    return compared_versions(level_of(config), versions)
+    if not group:
+        return versions
+    wanted = _property(content.metadata, group)
+    return [one for one in versions if _property(one.content.metadata, group) == wanted]
 
 
 def unchecked_paths(versions: Sequence[SchemaVersion], content: Content, config: SubjectConfig) -> str:

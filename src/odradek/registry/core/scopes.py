@@ -22,7 +22,7 @@ def config_in_force(state: State, subject: str | None, level: CompatibilityLevel
     above = SubjectConfig(compatibility_level=level)
     for scope in reversed(list(scopes_above(subject))):
         if (found := state.configs.get(scope)) is not None:
-            above = found.over(SubjectConfig(compatibility_level=level))
+            above = found.over(SubjectConfig(compatibility_level=above.compatibility_level))
     own = state.configs.get(subject)
     if own is None:
         return above
@@ -33,7 +33,7 @@ def config_in_force(state: State, subject: str | None, level: CompatibilityLevel
         validate_rules=above.validate_rules,
         compatibility_policy=above.compatibility_policy,
         compatibility_group=above.compatibility_group,
-        compatibility_level=level,
+        compatibility_level=above.compatibility_level,
     )
     return own.over(inherited)
 

@@ -20,6 +20,7 @@ from odradek.schema.protobuf.names import OWN_PATH, Library, joined
 from odradek.schema.protobuf.normal_form import normalized_file
 from odradek.schema.protobuf.parsing import parse_file
 from odradek.schema.protobuf.printing import print_file
+from odradek.schema.protobuf.reused_numbers import FieldsByMessage, fields_by_message
 from odradek.schema.protobuf.well_known_files import WELL_KNOWN_FILES
 
 # A schema must fit into a Kafka record, which is at most 1 MiB by default.
@@ -67,6 +68,10 @@ class ProtobufSchema:
     def messages(self) -> Sequence[Message]:
         """The top-level messages, for `message_indexes`."""
         return self._file.messages
+
+    @cached_property
+    def fields_by_message(self) -> FieldsByMessage:
+        return fields_by_message(self.messages)
 
     def normalized(self) -> ProtobufSchema:
         normal = normalized_file(self._file, self._library)
