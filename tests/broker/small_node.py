@@ -137,7 +137,7 @@ class SmallNode:
         self.endpoints = ClientEndpoints(NODE_ID, advertised, is_alone=lambda: len(self.image.cluster.brokers) <= 1)
         self.remote_fetches: RemoteFetches | None = None
         self.remote_times: RemoteTimes | None = None
-        self.auto_topics = AutoTopicCreation(self.settings, self.metadata, NoController())
+        self.auto_topics = AutoTopicCreation(self.settings, self.metadata, NoController(), self.clock)
         self.access: Access | None = None
         self.standby = None
         self.telemetry = ClientTelemetry()

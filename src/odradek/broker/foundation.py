@@ -106,7 +106,7 @@ def lay_foundation(
             fixed_endpoints(settings),
             is_alone=lambda: len(publisher.image.cluster.brokers) <= 1,
         ),
-        auto_topics=AutoTopicCreation(settings, publisher, link),
+        auto_topics=AutoTopicCreation(settings, publisher, link, resources.clock),
         mutations=mutations,
         access=access,
         cluster_connections=ClusterConnections(access),

@@ -42,7 +42,7 @@ class ClusterNode(SmallNode):
         self.cluster_id = "5L6g3nShT-eMCtK--X86sw"
         self.encoded_topics = EncodedTopics()
         self.failed_probes_ms = {}
-        self.auto_topics = AutoTopicCreation(self.settings, self.metadata, self)
+        self.auto_topics = AutoTopicCreation(self.settings, self.metadata, self, self.clock)
         self.asked: list[CreateTopicsRequest] = []
         self.next_block = 0
         self.producer_ids = ProducerIdSource(self, NODE_ID, lambda: 0)

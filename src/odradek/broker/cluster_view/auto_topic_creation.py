@@ -21,7 +21,7 @@ from odradek.config.broker.group_settings import (
     OFFSETS_TOPIC_REPLICATION_FACTOR,
     OFFSETS_TOPIC_SEGMENT_BYTES,
 )
-from odradek.config.broker.node_settings import DEFAULT_REPLICATION_FACTOR, NUM_PARTITIONS
+from odradek.config.broker.node_settings import AUTO_CREATE_TOPICS_ENABLE, DEFAULT_REPLICATION_FACTOR, NUM_PARTITIONS
 from odradek.config.broker.own_settings import AUTO_CREATE_TOPICS_MAX
 from odradek.config.broker.share_group_settings import (
     SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR,
@@ -46,6 +46,7 @@ from odradek.protocol.messages.create_topics import (
 )
 
 if TYPE_CHECKING:
+    from odradek.base.clock import Clock
     from odradek.broker.quorum.controller_channel import ControllerLine
     from odradek.broker.quorum.metadata_publisher import MetadataPublisher
     from odradek.broker.requests.context import RequestContext
@@ -68,9 +69,10 @@ FACTOR_SETTINGS: Final = {
 class AutoTopicCreation:
     """Creates topics for one node's clients, and logs a warning when a client recreates a deleted topic."""
 
-    __slots__ = ("_controller", "_deleted_topics", "_metadata", "_refused_topics", "_settings")
+    __slots__ = ("_clock", "_controller", "_deleted_topics", "_metadata", "_refused_topics", "_settings")
 
-    def __init__(self, settings: Settings, metadata: MetadataPublisher, controller: ControllerLine) -> None:
+    def __init__(self, settings: Settings, metadata: MetadataPublisher, controller: ControllerLine, clock: Clock) -> None:
+        self._clock = clock
         self._settings = settings
         self._metadata = metadata
         self._controller = controller
@@ -79,7 +81,9 @@ class AutoTopicCreation:
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
         """Remember which topics were deleted."""
-        self._deleted_topics.note(topic.name for topic in delta.topics.deleted_topics.values())
+        for topic in delta.topics.deleted_topics.values():
+            had_settings = bool(delta.before.configs.of_topic(topic.name))
+            self._deleted_topics.note(topic.name, self._clock.monotonic_ms(), had_settings=had_settings)
 
     async def ensure(self, internal_topic: str, context: RequestContext) -> None:
         """Try to create a coordinator's topic if it does not exist. It may appear only after this returns, or not at all.
@@ -105,7 +109,20 @@ class AutoTopicCreation:
                     },
                 )
             return dict.fromkeys(names, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
-        return await self._create(names, context, lambda request: self._controller.request(request, context))
+        errors = {name: ErrorCode.UNKNOWN_TOPIC_OR_PARTITION for name in names if self._is_held(name, context)}
+        if allowed := [name for name in names if name not in errors]:
+            errors |= await self._create(allowed, context, lambda request: self._controller.request(request, context))
+        return errors
+
+    def _is_held(self, name: str, context: RequestContext) -> bool:
+        if self._settings.is_given(AUTO_CREATE_TOPICS_ENABLE) or not self._deleted_topics.is_held(name, self._clock.monotonic_ms()):
+            return False
+        if self._refused_topics.is_news(name, "deleted"):
+            log.warning(
+                "a topic that was just deleted is not auto-created, because it would lack its former settings",
+                extra={"topic": name, "client_id": context.client_id, "help": "stop the client, or create the topic"},
+            )
+        return True
 
     async def _create(
         self, names: Sequence[str], context: RequestContext, ask: Callable[[CreateTopicsRequest], Awaitable[Message]]
