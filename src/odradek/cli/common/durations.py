@@ -12,6 +12,8 @@ import re
 from collections.abc import Callable
 from typing import Final
 
+from odradek.cli.common.time_zones import as_unambiguous
+
 _MS_BY_UNIT: Final = {"ms": 1, "s": 1_000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
 _PLAIN: Final = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h|d)?", re.ASCII)
 _ISO: Final = re.compile(r"P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+(?:\.\d+)?)S)?)?", re.IGNORECASE | re.ASCII)
@@ -40,14 +42,14 @@ duration_ms: Final = span_type(unit="s")
 
 
 def timestamp_ms(text: str) -> int:
-    """Parse an ISO 8601 datetime to epoch milliseconds. Without a zone it is UTC, as in Kafka's tools."""
+    """Parse an ISO 8601 datetime to epoch milliseconds. It needs a zone unless local time is UTC."""
     try:
         moment = datetime.datetime.fromisoformat(text)
     except ValueError:
         raise argparse.ArgumentTypeError(
             f"{text!r} is not a timestamp; use 2026-01-31T12:00:00, with Z or +01:00 for a time zone"
         ) from None
-    return round((moment if moment.tzinfo is not None else moment.replace(tzinfo=datetime.UTC)).timestamp() * 1_000)
+    return round(as_unambiguous(text, moment).timestamp() * 1_000)
 
 
 def iso_text(moment_ms: int) -> str:

@@ -2,8 +2,7 @@
 
 `@1769860800000` is a time in milliseconds since 1970.
 
-Every command uses this parser. A time without a zone is local time, except in `topic export`, where it is UTC. Both defaults are
-released behaviour, so the commands print the zone that they used.
+Every command uses this parser. A time without a zone is local time, and the commands print the zone that they used.
 """
 
 from __future__ import annotations
@@ -11,18 +10,19 @@ from __future__ import annotations
 import argparse
 import re
 import sys
-from datetime import UTC, datetime, time, timedelta, tzinfo
+from datetime import UTC, datetime, time, timedelta
 from typing import Final
 
 from odradek.cli.common.durations import span_type
+from odradek.cli.common.time_zones import as_unambiguous
 from odradek.toolkit.selection.position import BEGINNING, END, Position
 
 _AGO: Final = re.compile(r"(\d+) ?(second|minute|hour|day|week)s? ago")
 _DAY: Final = re.compile(r"(?:(today|yesterday) ?)?(?:(\d{1,2}):(\d{2})(?::(\d{2}))?)?")
 
 
-def offset_argument(text: str, *, zone: tzinfo | None = None, now: datetime | None = None) -> Position:
-    """An argparse type. A time without a zone is in `zone`; None means local time, with the UTC offset that applies on that date."""
+def offset_argument(text: str, *, needs_zone: bool = False, now: datetime | None = None) -> Position:
+    """An argparse type. A time without a zone is local time, with its date's UTC offset. `needs_zone` rejects it unless that is UTC."""
     words = " ".join(text.lower().split())
     if words in ("beginning", "earliest", "start"):
         return BEGINNING
@@ -33,12 +33,11 @@ def offset_argument(text: str, *, zone: tzinfo | None = None, now: datetime | No
     if re.fullmatch(r"@[0-9]{1,18}", words):
         return Position(timestamp_ms=int(words[1:]))
     try:
-        found = _datetime_of(text.strip(), words, (now or datetime.now(UTC)).astimezone(zone))
+        found = _datetime_of(text.strip(), words, (now or datetime.now(UTC)).astimezone())
         note = None
         if found.tzinfo is None:
-            found = found.astimezone() if zone is None else found.replace(tzinfo=zone)
-            name = f"local time, {found.tzname()}" if zone is None else found.tzname()
-            note = f"{text!r} is read as {found.isoformat()} ({name})"
+            found = as_unambiguous(text, found) if needs_zone else found.astimezone()
+            note = f"{text!r} is read as {found.isoformat()} (local time, {found.tzname()})"
     except ValueError, OverflowError:
         raise argparse.ArgumentTypeError(
             f"{text!r} is not an offset or a time; write beginning, end, -10, an offset, 2h, 'yesterday 14:00' or 2026-01-31T12:00"
@@ -47,9 +46,9 @@ def offset_argument(text: str, *, zone: tzinfo | None = None, now: datetime | No
     return Position(timestamp_ms=max(0, round(found.timestamp() * 1_000)), zone_note=note)
 
 
-def utc_offset_argument(text: str) -> Position:
-    """An argparse type for which a time without a zone is UTC."""
-    return offset_argument(text, zone=UTC)
+def zoned_offset_argument(text: str) -> Position:
+    """An argparse type for `topic export`, whose files have UTC times."""
+    return offset_argument(text, needs_zone=True)
 
 
 def print_zone_notes(*arguments: Position | None) -> None:

@@ -74,7 +74,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         dest="target",
         type=_to_datetime,
         metavar="TIME",
-        help="ISO 8601; UTC without a zone",
+        help="ISO 8601, as in 2026-01-31T12:00Z",
     )
     where.add_argument("--by-duration", type=span_type(unit=None), metavar="SPAN", help="this long ago: 90m, 7d, PT2H")
     where.add_argument("--from-file", type=Path, metavar="FILE", help="CSV, as -o csv prints it")

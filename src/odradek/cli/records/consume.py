@@ -22,6 +22,7 @@ from odradek.cli.common.chosen_cluster import add_bootstrap_arguments, settings_
 from odradek.cli.common.cluster_registry import add_registry_argument
 from odradek.cli.common.offset_argument import offset_argument, print_zone_notes
 from odradek.cli.common.rewind import rewind
+from odradek.cli.common.where_argument import where_condition
 from odradek.cli.output.binary_stdout import write_stdout
 from odradek.cli.output.colours import AUTO, CHOICES
 from odradek.cli.output.status_line import PlainLines, StatusLine, status_line
@@ -35,7 +36,6 @@ from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.errors import BrokerError
 from odradek.config.client.consumer_settings import CONSUMER_SETTINGS
-from odradek.toolkit.selection.condition import condition
 from odradek.toolkit.selection.position import END
 from odradek.toolkit.selection.record_filter import Predicate
 from odradek.toolkit.selection.text_search import contains, grep
@@ -106,7 +106,7 @@ def run(options: argparse.Namespace) -> int:
 
 def _condition(text: str) -> Predicate:
     try:
-        return condition(text)
+        return where_condition(text)
     except InvalidInput as error:
         raise argparse.ArgumentTypeError(str(error)) from error
 

@@ -12,7 +12,7 @@ from typing import Final
 from odradek.base.install_hint import install_command
 from odradek.cli.common.chosen_registry import add_registry_arguments
 from odradek.cli.common.cluster_command import add_cluster_arguments
-from odradek.cli.common.offset_argument import print_zone_notes, utc_offset_argument
+from odradek.cli.common.offset_argument import print_zone_notes, zoned_offset_argument
 from odradek.cli.problems import CommandFailed
 from odradek.toolkit.selection.position import BEGINNING, END
 
@@ -36,12 +36,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     which.add_argument(
         "--from",
         dest="begin",
-        type=utc_offset_argument,
+        type=zoned_offset_argument,
         default=BEGINNING,
         metavar="WHEN",
-        help="an offset, -10, 2h (ago) or 2026-01-31T12:00 (UTC)",
+        help="an offset, -10, 2h (ago) or 2026-01-31T12:00Z",
     )
-    which.add_argument("--until", dest="end", type=utc_offset_argument, default=END, metavar="WHEN", help="the same; exclusive")
+    which.add_argument("--until", dest="end", type=zoned_offset_argument, default=END, metavar="WHEN", help="the same; exclusive")
     which.add_argument("--isolation-level", choices=ISOLATION_LEVELS, default=ISOLATION_LEVELS[0], help=f"default: {ISOLATION_LEVELS[0]}")
     columns = parser.add_argument_group("columns")
     columns.add_argument(

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import ast
 import operator
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from decimal import Decimal
 from functools import partial
 from itertools import pairwise
@@ -64,6 +64,16 @@ def condition(text: str) -> Predicate:
         what = error.msg if isinstance(error, SyntaxError) else str(error)
         raise InvalidInput(f"{text!r} is not a valid filter: {what}") from error
     return lambda record: bool(evaluate({**envelope(record), "timestamp": EpochMillis(record.timestamp_ms), _RECORD: record}))
+
+
+def timestamp_literals(text: str) -> Iterator[str]:
+    """The texts that a valid condition compares with the record's timestamp."""
+    for node in ast.walk(ast.parse(text.strip(), mode="eval")):
+        if not isinstance(node, ast.Compare):
+            continue
+        operands = (node.left, *node.comparators)
+        if any(isinstance(operand, ast.Name) and operand.id == "timestamp" for operand in operands):
+            yield from (part.value for part in ast.walk(node) if isinstance(part, ast.Constant) and isinstance(part.value, str))
 
 
 def _evaluator(node: ast.expr, source: str) -> Callable[[Names], Any]:
