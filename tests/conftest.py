@@ -137,6 +137,14 @@ def forgotten_tls_contexts():
         module._contexts.clear()
 
 
+@pytest.fixture(scope="module", autouse=True)
+def forgotten_lost_records():
+    """Tests abandon producers with failed records, which would make this process exit with status 120."""
+    yield
+    if (module := sys.modules.get("odradek.client.producer.exit_status")) is not None:
+        module.forget_all()
+
+
 @pytest.fixture(autouse=True)
 def restored_umask():
     """A command that prepares a secured node in this process restricts the umask."""

@@ -44,7 +44,7 @@ with cluster(iceberg=True) as kafka:
     check("pandas reads Iceberg", with_pandas(table.scan().to_pandas()), expected)
     check("Polars reads Iceberg", with_polars(pl.scan_iceberg(table)), expected)
 
-    with Consumer(kafka.bootstrap, {"group.id": "live", "auto.offset.reset": "earliest"}) as consumer:
+    with Consumer(kafka.bootstrap, group_id="live") as consumer:
         consumer.subscribe("orders")
         batches = [consumer.get_table(timeout_s=60)]
         kafka.produce("orders", orders(600, 900))

@@ -109,6 +109,26 @@ class BufferFull(ClientError):
 
 
 @final
+class DeliveryFailed(ClientError):
+    """Records were not delivered, and the program has not retrieved their errors. `count` is their number.
+
+    `error` is the error of the first one, and `topic` is its topic if it is known.
+    """
+
+    def __init__(self, count: int, topic: str | None, error: ClientError, *, other_count: int = 0) -> None:
+        destination = "in total" if topic is None else f"for topic {topic}"
+        message = f"records were not delivered: {count - other_count} {destination}: {error}"
+        if other_count:
+            message += f"; and {other_count} with another topic or error"
+        super().__init__(message)
+        self.count = count
+        self.topic = topic
+        self.error = error
+        self.may_be_written = error.may_be_written
+        self.__cause__ = error
+
+
+@final
 class Fenced(ClientError):
     """Another producer started with the same `transactional.id`, or the cluster was restored. This producer can only be closed."""
 

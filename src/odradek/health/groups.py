@@ -14,6 +14,7 @@ from odradek.health.group_names import group_label, query_id
 from odradek.health.history import History
 from odradek.health.readings import Readings
 from odradek.health.sample import Sample, sample_groups
+from odradek.health.unread_records import deleted_record_problems
 from odradek.health.verdict import Level, Line, Problem
 
 LAG_MIN: Final = 1_000
@@ -47,7 +48,8 @@ async def check_groups(readings: Readings, line: Line) -> None:
 
 
 def lag_problems(sample: Sample, history: History) -> Iterator[Problem]:
-    """The largest lag first."""
+    """Deleted records first, and then the largest lag."""
+    yield from deleted_record_problems(sample)
     points = list(history.points)[-GROWING_POINTS:]
     for name, lag in _large_lags(sample):
         label = group_label(name) if query_id(name) else f"group {name}"

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, TypeVar, final
 
-from odradek.base.identifiers import LATEST_TIMESTAMP, TopicPartition
+from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
 from odradek.client import AclOperation, AdminClient, ClientError
 from odradek.client.admin.core.cluster_calls import ClusterListing, QuorumDescription
 from odradek.client.admin.core.group_description import CONSUMER_PROTOCOL_TYPE, EMPTY, SHARE, STREAMS
@@ -20,6 +20,7 @@ from odradek.client.admin.core.group_lag import is_heartbeat_group
 from odradek.client.admin.core.group_listing import GroupListing
 from odradek.client.admin.core.log_dir_calls import LogDirectory
 from odradek.client.connection.core.cluster import NO_LEADER, Cluster
+from odradek.client.consumer.core.skipped_records import SkippedRecords, split_note
 from odradek.protocol.standby import StandbyStatus
 from odradek.services.cluster_permissions import allows_on_cluster
 
@@ -46,6 +47,9 @@ class GroupSample:
     omits_partitions: bool = False
     # False if its committed offsets, or the end of one of their partitions, could not be read.
     is_lag_known: bool = True
+    # The offsets between its commits and the starts of their logs, and the gaps that its consumers have already passed.
+    deleted_count: int = 0
+    skipped: Sequence[SkippedRecords] = ()
 
     @property
     def topics(self) -> frozenset[str]:
@@ -108,6 +112,7 @@ async def take_sample(admin: AdminClient, time_ms: int, applications: Collection
             for partition, files in directory.replicas.items():
                 sizes[partition.topic] += files.size
     written = Counter(partition.topic for partition, end in ends.items() if end)
+    starts = await _log_starts(admin, cluster, committed or (), ends)
     return Sample(
         time_ms=time_ms,
         cluster=cluster,
@@ -116,7 +121,7 @@ async def take_sample(admin: AdminClient, time_ms: int, applications: Collection
         ends=ends,
         directories=directories,
         size_by_topic=sizes,
-        groups={one.listing.group_id: one.against(ends, written) for one in committed or ()},
+        groups={one.listing.group_id: one.against(starts, ends, written) for one in committed or ()},
         silent_ids=silent_ids,
         are_groups_known=committed is not None,
         standby=standby,
@@ -130,7 +135,8 @@ async def sample_groups(admin: AdminClient, cluster: Cluster, time_ms: int) -> S
     topics = {name: topic for name, topic in cluster.topics.items() if name in read_topics}
     ends, _, _ = await _partitions(admin, replace(cluster, topics=topics), may_describe=False)
     written = Counter(partition.topic for partition, end in ends.items() if end)
-    groups = {group.listing.group_id: group.against(ends, written) for group in committed}
+    starts = await _log_starts(admin, cluster, committed, ends)
+    groups = {group.listing.group_id: group.against(starts, ends, written) for group in committed}
     return Sample(time_ms=time_ms, cluster=cluster, listing=None, quorum=None, ends=ends, directories={}, size_by_topic={}, groups=groups)
 
 
@@ -176,6 +182,21 @@ async def _partitions(
     )
 
 
+async def _log_starts(
+    admin: AdminClient, cluster: Cluster, groups: Collection[_Committed], ends: Mapping[TopicPartition, int]
+) -> dict[TopicPartition, int]:
+    """The start offsets of the partitions in which a consumer group lags. As in `_partitions`, each broker is queried separately."""
+    by_leader: dict[int, set[TopicPartition]] = {}
+    for group in groups:
+        if group.listing.type == SHARE:
+            continue
+        for partition, offset in group.offsets.items():
+            if offset < ends.get(partition, 0) and (described := cluster.partition(partition)) is not None:
+                by_leader.setdefault(described.leader_id, set()).add(partition)
+    requests = (optional(admin.offsets_at(partitions, EARLIEST_TIMESTAMP, timeout_s=3)) for partitions in by_leader.values())
+    return {partition: start for outcomes in await asyncio.gather(*requests) if outcomes for partition, start in outcomes.done.items()}
+
+
 @dataclass(frozen=True, slots=True)
 class _Members:
     total: int | None
@@ -194,8 +215,9 @@ class _Committed:
     lags: Mapping[TopicPartition, int | None]
     is_streams: bool
     are_offsets_known: bool = True
+    skipped: Sequence[SkippedRecords] = ()
 
-    def against(self, ends: Mapping[TopicPartition, int], written: Counter[str]) -> GroupSample:
+    def against(self, starts: Mapping[TopicPartition, int], ends: Mapping[TopicPartition, int], written: Counter[str]) -> GroupSample:
         """`written` counts the partitions of each topic whose end offset is above 0."""
         by_topic: dict[str, int] = {}
         for partition, offset in self.offsets.items():
@@ -207,9 +229,14 @@ class _Committed:
         omits = bool(by_topic) and (is_partial or not self.lags.keys() <= self.offsets.keys() <= ends.keys())
         members, position = self.members, sum(self.offsets.values())
         is_known = self.are_offsets_known and self.offsets.keys() <= ends.keys()
-        return GroupSample(
+        group = GroupSample(
             self.listing, members.total, by_topic, position, self.is_streams, members.subscribed, members.assigned, omits, is_known
         )
+        # A share group's leaders count its deleted records.
+        if self.listing.type == SHARE:
+            return group
+        deleted_count = sum(max(starts.get(partition, 0) - offset, 0) for partition, offset in self.offsets.items())
+        return replace(group, deleted_count=deleted_count, skipped=self.skipped)
 
 
 async def _groups(admin: AdminClient, applications: Collection[str]) -> list[_Committed]:
@@ -225,7 +252,10 @@ async def _groups(admin: AdminClient, applications: Collection[str]) -> list[_Co
         members = described.get(group.group_id, _Members(0 if group.state == EMPTY else None))
         is_streams = group.type == STREAMS or (members.assignor == STREAMS_ASSIGNOR if members.assignor else group.group_id in applications)
         lags = {partition: one.lag for partition, one in started.items()}
-        found.append(_Committed(group, members, offsets, lags, is_streams, group.group_id in committed or group.group_id in starts))
+        notes = (split_note(commit.metadata or "")[1] for commit in committed.get(group.group_id, {}).values())
+        skipped = [note for note in notes if note is not None]
+        is_known = group.group_id in committed or group.group_id in starts
+        found.append(_Committed(group, members, offsets, lags, is_streams, is_known, skipped))
     return found
 
 

@@ -15,6 +15,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.errors import ClientError
 from odradek.client.producer.delivery import Delivery
+from odradek.client.producer.failures import log_failure
 from odradek.client.producer.producer import BufferFull, Producer
 from odradek.mirror.core.clusters import MirroredCluster
 from odradek.mirror.core.flow import Flow
@@ -35,7 +36,7 @@ class _Topics:
     def __init__(self, cluster: MirroredCluster, flow: Flow) -> None:
         self._flow = flow
         self._alias = cluster.alias
-        self._producer = Producer(settings=cluster.producer(_SETTINGS))
+        self._producer = Producer(settings=cluster.producer(_SETTINGS), on_failure=log_failure)
         self._topics: set[str] = set()
         self._deliveries: list[Delivery] = []
         self._is_told = False

@@ -31,6 +31,7 @@ from odradek.client.consumer.core.malformed_batch import MalformedBatch
 from odradek.client.errors import ClientError
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.history.core.position import LogPosition
+from odradek.client.producer.failures import log_failure
 from odradek.client.producer.producer import Producer
 from odradek.mirror.copy_audit import CopyAudit
 from odradek.mirror.copy_checks import copy_ends_of
@@ -124,7 +125,7 @@ class Copying:
             "allow.auto.create.topics": "false",
             "max.partition.fetch.bytes": _PARTITION_FETCH_BYTES,
         }
-        self._producer = Producer(settings=flow.target.producer(writing))
+        self._producer = Producer(settings=flow.target.producer(writing), on_failure=log_failure)
         self._consumer = Consumer(settings=flow.source.consumer(reading) | {"auto.offset.reset": "earliest", "enable.auto.commit": "false"})
         self._history = self._consumer.track_history()
         await self._producer.start()

@@ -23,6 +23,7 @@ from odradek.client.connection.requester import Requester
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.errors import BrokerError, ClientError
+from odradek.client.producer.failures import log_failure
 from odradek.client.producer.producer import Producer
 from odradek.config.client.common_settings import BOOTSTRAP_SERVERS
 from odradek.config.client.consumer_settings import CONSUMER_SETTINGS
@@ -103,7 +104,7 @@ class SchemasTopic:
         if not self._is_passive:
             await prepared(self._admin, TopicPlan(name=settings.topic, partitions=1), holds="schemas", log=log)
         topics = StateTopics(
-            Producer(settings.bootstrap, {**self._given(PRODUCER_SETTINGS), **WRITING}),
+            Producer(settings.bootstrap, {**self._given(PRODUCER_SETTINGS), **WRITING}, on_failure=log_failure),
             Consumer(settings.bootstrap, {**self._given(CONSUMER_SETTINGS), **READING}),
             [TopicPartition(settings.topic, 0)],
             self._apply,

@@ -18,6 +18,7 @@ from odradek.client import Admin, Consumer, Producer
 from odradek.client.connection.core.cluster import TopicDescription
 from odradek.client.connection.requester import Deadline
 from odradek.client.errors import BrokerError
+from odradek.client.producer.failures import log_failure
 from odradek.rest.errors import TOPIC_NOT_FOUND, RestError, rest_error
 from odradek.rest.schemas import Schemas
 from odradek.rest.settings import CONSUMERS, IDLE_MS, KAFKA_TIMEOUT_S, USER_CONSUMERS, USERS, ProxySettings
@@ -82,7 +83,7 @@ class Caller:
         return self._producer
 
     def new_producer(self) -> Producer:
-        return Producer(self.settings.bootstrap, self.settings.producer, connector=self.connector)
+        return Producer(self.settings.bootstrap, self.settings.producer, connector=self.connector, on_failure=log_failure)
 
     def new_consumer(self, settings: dict[str, str]) -> Consumer:
         return Consumer(self.settings.bootstrap, self.settings.consumer | settings, connector=self.connector)

@@ -38,8 +38,6 @@ KAFKA_TIMEOUT_S: Final = 15
 _COMMON: Final = {"client.id": "odradek-rest", "enable.metrics.push": "false"}
 _PRODUCER: Final = {"max.block.ms": "15000", "request.timeout.ms": "15000", "delivery.timeout.ms": "30000", "batch.size": "131072"}
 _CONSUMER: Final = {
-    "isolation.level": "read_committed",
-    "allow.auto.create.topics": "false",
     "enable.auto.commit": "false",
     "fetch.max.bytes": str(4 << 20),
     "default.api.timeout.ms": str(KAFKA_TIMEOUT_S * 1_000),

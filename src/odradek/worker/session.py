@@ -27,6 +27,7 @@ from odradek.client.processing.core.options import ProcessOptions
 from odradek.client.processing.core.statistics import ProcessingStatistics
 from odradek.client.processing.hung_handlers import OVERDUE_S
 from odradek.client.processing.run import STOP_SHARE_FOR_HANDLERS
+from odradek.client.producer.failures import log_failure
 from odradek.client.producer.producer import Producer
 from odradek.client.serialization import Deserializer, PairSerializer, RecordDeserializer
 from odradek.worker.handler_calls import HandlerCalls
@@ -78,7 +79,9 @@ class Session:
         self._loop = asyncio.get_running_loop()
         try:
             async with AsyncExitStack() as stack:
-                producer = Producer(settings=self.settings.producer(self.job.producer_settings), token=self.job.token)
+                producer = Producer(
+                    settings=self.settings.producer(self.job.producer_settings), token=self.job.token, on_failure=log_failure
+                )
                 admin = await stack.enter_async_context(Admin(settings=self.settings.admin, token=self.job.token))
                 if self._has_server:
                     with import_hint("the HTTP server of a worker", "worker"):

@@ -35,13 +35,7 @@ HTTP_SETTINGS: Final[tuple[Setting[object], ...]] = (
     HTTP_ALLOWED_HOSTS,
 )
 _TABLE: Final = {**CONSUMER_SETTINGS, **{setting.name: setting for setting in HTTP_SETTINGS}}
-_DEFAULTS: Final = {
-    BOOTSTRAP_SERVERS: BOOTSTRAP_DEFAULT,
-    "auto.offset.reset": "earliest",
-    "isolation.level": "read_committed",
-    # A misspelled name must not create an empty topic.
-    "allow.auto.create.topics": "false",
-}
+_DEFAULTS: Final = {BOOTSTRAP_SERVERS: BOOTSTRAP_DEFAULT}
 _NOT_IN_TOPIC_NAMES: Final = re.compile("[^a-zA-Z0-9._-]")
 
 

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from odradek.base.identifiers import TopicPartition
+from odradek.client import DeliveryFailed
 from odradek.client.admin.admin import Admin
 from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.client.consumer.consumer import Consumer
@@ -62,7 +63,8 @@ def test_batches_arrive_in_parts_when_the_topic_takes_only_smaller_ones(kafka: K
         async with Producer(kafka.bootstrap) as producer:
             deliveries = [producer.send("small", value) for value in values]
             too_large = producer.send("small", b"x" * 2_000)
-            await producer.flush()
+            with pytest.raises(DeliveryFailed, match="delivered: 1 for"):
+                await producer.flush()
             assert [delivery.result().offset for delivery in deliveries] == list(range(len(values)))
             with pytest.raises(BrokerError, match="MESSAGE_TOO_LARGE"):
                 await too_large

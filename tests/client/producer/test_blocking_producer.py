@@ -11,7 +11,7 @@ from concurrent.futures import Future, ThreadPoolExecutor, wait
 import pytest
 
 from odradek.base.errors import Misuse
-from odradek.client import BrokerError, ClientError, NewTopic, OperationTimedOut, librdkafka_partitioner
+from odradek.client import BrokerError, ClientError, DeliveryFailed, NewTopic, OperationTimedOut, librdkafka_partitioner
 from odradek.client.blocking import Admin, Producer
 from odradek.testing import Kafka
 from tests.sampling import random_seed
@@ -91,7 +91,8 @@ def test_send_times_out_while_the_buffer_stays_full(broker, orders):
     accepted = producer.send(orders.name, bytes(600))
     with pytest.raises(OperationTimedOut, match=r"buffer\.memory"):
         producer.send(orders.name, bytes(600))
-    producer.close(timeout_s=0)
+    with pytest.raises(DeliveryFailed):
+        producer.close(timeout_s=0)
 
     assert isinstance(accepted.exception(0), ClientError)
     with pytest.raises(Misuse, match="not open"):
@@ -134,7 +135,8 @@ def test_result_is_a_standard_future_whose_callbacks_can_send_but_not_wait(broke
         assert outcome.result(TIMEOUT_S) == 0
         with broker.faults.fail("Produce", "INVALID_RECORD"):
             failed = producer.send(orders.name, "rejected")
-            producer.flush()
+            with pytest.raises(DeliveryFailed):
+                producer.flush()
         assert isinstance(failed.exception(), BrokerError)
 
 
@@ -231,7 +233,7 @@ def test_serializer_may_return_text_or_a_reused_buffer(broker, orders):
     assert values(orders) == [b"a" * 600, b"c" * 600]
 
 
-def test_interceptor_does_not_hide_a_failure_from_the_log(broker, orders, caplog):
+def test_interceptor_does_not_hide_a_failure(broker, orders):
     class Counting:
         def on_send(self, topic, key, value):
             return key, value
@@ -239,7 +241,5 @@ def test_interceptor_does_not_hide_a_failure_from_the_log(broker, orders, caplog
         def on_acknowledgement(self, metadata, error):
             pass
 
-    with Producer(broker.bootstrap, interceptors=[Counting()]) as producer:
+    with pytest.raises(DeliveryFailed), Producer(broker.bootstrap, interceptors=[Counting()]) as producer:
         producer.send(orders.name, "lost", partition=-1)
-
-    assert "records were not delivered: 1" in caplog.text

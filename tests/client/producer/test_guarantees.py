@@ -13,6 +13,7 @@ from odradek.client import (
     BufferFull,
     ClientError,
     Consumer,
+    DeliveryFailed,
     GroupMembership,
     OffsetAndMetadata,
     OperationTimedOut,
@@ -156,16 +157,17 @@ def test_transaction_commits_metadata_and_leader_epoch(broker, orders):
     assert (found.committed_offset, found.metadata, found.committed_leader_epoch) == (5, "note", 0)
 
 
-def test_close_aborts_an_open_transaction(broker, orders, caplog):
+def test_close_aborts_an_open_transaction(broker, orders):
     async def scenario():
-        async with transactional(broker, orders) as producer:
-            producer.begin_transaction()
-            producer.send(orders.name, "forgotten")
+        producer = await transactional(broker, orders).start()
+        producer.begin_transaction()
+        producer.send(orders.name, "forgotten")
+        with pytest.raises(DeliveryFailed, match="1 in total: the producer was closed with an open transaction"):
+            await producer.close()
         async with Admin(broker.bootstrap) as admin:
             return (await admin.describe_transactions([orders.name])).all()[orders.name].state
 
     assert "Abort" in str(run_patiently(scenario()))
-    assert "closed with an open transaction" in caplog.text
 
 
 @pytest.mark.parametrize("error", [KeyError, SystemExit, asyncio.CancelledError])
@@ -205,7 +207,7 @@ def test_records_of_a_producer_that_is_never_closed_are_logged(broker, orders, c
     assert "1 for topic" in not_delivered(caplog)[0]
 
 
-def test_only_failures_that_were_not_retrieved_are_logged(broker, orders, caplog):
+def test_only_failures_that_were_not_retrieved_are_raised(broker, orders):
     async def scenario():
         async with Producer(broker.bootstrap) as producer:
             awaited, _, _ = (producer.send(orders.name, value) for value in "abc")
@@ -215,9 +217,8 @@ def test_only_failures_that_were_not_retrieved_are_logged(broker, orders, caplog
                 await producer.send_many(orders.name, "defg")
 
     broker.faults.fail("Produce", "INVALID_RECORD")
-    run_patiently(scenario())
-    (line,) = not_delivered(caplog)
-    assert f"2 for topic {orders.name}" in line
+    with pytest.raises(DeliveryFailed, match=f"2 for topic {orders.name}"):
+        run_patiently(scenario())
 
 
 def test_flush_and_commit_do_not_linger(broker, orders):
@@ -242,7 +243,8 @@ def test_flush_does_not_wait_for_later_records_and_has_a_timeout(broker, orders)
         await flush
         with pytest.raises(OperationTimedOut):
             await producer.flush(timeout_s=0.01)
-        await producer.close(timeout_s=0)
+        with pytest.raises(DeliveryFailed):
+            await producer.close(timeout_s=0)
         assert "closed" in str(later.error)
 
     run_patiently(scenario())

@@ -75,8 +75,10 @@ with Producer(address, {"linger.ms": 200}, interceptors=[Hook()] * (hook == "int
         future.add_done_callback(needs_lock)
     elif hook == "log handler":
         logging.getLogger().addHandler(Hook())
-        producer.send(topic, "fails", partition=-1)
+        failed = producer.send(topic, "fails", partition=-1)
     entered.wait()
+    if hook == "log handler":
+        failed.exception()
     producer.send(topic, "second")
 """
     assert run(f"hook = {hook!r}" + program) == ["first", "second"]

@@ -90,9 +90,9 @@ def test_blocking_copy_is_exactly_once(broker, trouble):
     copy.check()
 
 
-def test_consumer_that_commits_automatically_is_rejected(broker):
+def test_consumer_that_explicitly_commits_automatically_is_rejected(broker):
     with (
-        blocking.Consumer(broker.bootstrap, {"group.id": "automatic"}) as consumer,
+        blocking.Consumer(broker.bootstrap, {"group.id": "automatic", "enable.auto.commit": True}) as consumer,
         blocking.Producer(broker.bootstrap, {"transactional.id": "automatic"}) as producer,
         pytest.raises(Misuse, match=r"enable\.auto\.commit"),
         producer.transaction_from(consumer),

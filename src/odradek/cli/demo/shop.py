@@ -31,6 +31,7 @@ from odradek.cli.demo.servers import Addresses
 from odradek.cli.problems import CommandFailed
 from odradek.client import AcknowledgeType, Admin, NewTopic, Producer, ShareConsumer
 from odradek.client.admin.core.config_calls import Resource
+from odradek.client.producer.failures import log_failure
 from odradek.config.resource_type import ResourceType
 from odradek.config.topic.dead_letter_retention import KEEPING_SETTINGS
 from odradek.serde.avro_serde import AvroSerde
@@ -118,7 +119,7 @@ class Shop:
     async def run_orders(self, rate: int) -> None:
         """Produce `rate` orders per second. The first one registers the schema."""
         made = _samples()
-        async with Producer(self._addresses.bootstrap, value_serializer=self._serde) as producer:
+        async with Producer(self._addresses.bootstrap, value_serializer=self._serde, on_failure=log_failure) as producer:
             count = FIRST_ORDERS
             while True:
                 now = datetime.now(UTC)

@@ -29,6 +29,7 @@ from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.client.dead_letters.core.letter import DeadLetter, Owner
 from odradek.client.dead_letters.core.queue import Queue
 from odradek.client.dead_letters.core.selection import Selection
+from odradek.client.producer.failures import log_failure
 from odradek.client.producer.producer import Producer
 from odradek.config.client.producer_settings import PRODUCER_SETTINGS
 from odradek.toolkit.dead_letters.resolution import store_queue
@@ -95,7 +96,7 @@ def new_producer(options: argparse.Namespace) -> Producer:
         "max.request.size": _RECORD_BYTES_MAX,
         "buffer.memory": _RECORD_BYTES_MAX,
     }
-    return Producer(options.bootstrap, {**settings_for(PRODUCER_SETTINGS, options), **own})
+    return Producer(options.bootstrap, {**settings_for(PRODUCER_SETTINGS, options), **own}, on_failure=log_failure)
 
 
 @final

@@ -127,10 +127,11 @@ def _encoders(options: argparse.Namespace) -> tuple[Encoder | None, Encoder | No
 
 
 async def _produce(options: argparse.Namespace, settings: dict[str, str], encoders: tuple[Encoder | None, Encoder | None]) -> int:
+    from odradek.client.producer.failures import log_failure
     from odradek.client.producer.producer import Producer
 
     failure: CommandFailed | None = None
-    async with Producer(options.bootstrap, settings) as producer:
+    async with Producer(options.bootstrap, settings, on_failure=log_failure) as producer:
         await find_topic(producer, options.topic, settings)
         writing = RecordWriting(options, producer, encoders, time.monotonic)
         try:

@@ -18,6 +18,7 @@ from odradek.cli.common.target_topic import find_topic
 from odradek.cli.output.status_line import status_line
 from odradek.cli.problems import ExitCode
 from odradek.client.producer.delivery import Delivery
+from odradek.client.producer.failures import log_failure
 from odradek.client.producer.producer import BufferFull, Producer
 from odradek.config.client.producer_settings import PRODUCER_SETTINGS
 
@@ -74,7 +75,7 @@ async def _produce(
         under_way = [delivery for delivery in under_way if not delivery.is_done]
 
     with interruption() as stopped:
-        async with Producer(bootstrap, settings) as producer:
+        async with Producer(bootstrap, settings, on_failure=log_failure) as producer:
             await find_topic(producer, topic, settings)
             for message in messages:
                 has_paused = False

@@ -20,6 +20,7 @@ from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS, add_bootstrap_a
 from odradek.cli.common.cluster_command import CLIENT_ID
 from odradek.cli.common.cluster_registry import add_registry_argument, registry_of
 from odradek.cli.common.offset_argument import offset_argument, print_zone_notes
+from odradek.cli.common.where_argument import where_condition
 from odradek.cli.output.status_line import status_line
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.records.steady_producer import SHOW_EVERY_S, interruption
@@ -28,11 +29,11 @@ from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.consumer_record import ConsumerRecord
 from odradek.client.producer.delivery import Delivery
+from odradek.client.producer.failures import log_failure
 from odradek.client.producer.producer import BufferFull, Producer
 from odradek.config.client.admin_settings import ADMIN_SETTINGS
 from odradek.config.client.consumer_settings import CONSUMER_SETTINGS
 from odradek.config.client.producer_settings import PRODUCER_SETTINGS
-from odradek.toolkit.selection.condition import condition
 from odradek.toolkit.selection.offset_finder import OffsetFinder
 from odradek.toolkit.selection.position import BEGINNING, END
 from odradek.toolkit.selection.record_filter import RecordFilter
@@ -46,7 +47,7 @@ class Selection:
     """Applies `--where`. Records are decoded only for the condition. A call may query a registry, and raises InvalidInput."""
 
     def __init__(self, where: str, decode: Callable[[ConsumerRecord], ConsumerRecord]) -> None:
-        self._matches = RecordFilter([condition(where)])
+        self._matches = RecordFilter([where_condition(where)])
         self._decode = decode
         self.unseen_fields = UnseenFields(where)
 
@@ -123,7 +124,7 @@ async def _copy(options: argparse.Namespace, there: Mapping[str, str]) -> int:
         for partition, offset in begins.items():
             consumer.seek(partition, min(offset, ends[partition]))
         target_count = await _prepared_target(options, there, count)
-        async with Producer(None, {"linger.ms": "50", **_of(PRODUCER_SETTINGS, there)}) as producer:
+        async with Producer(None, {"linger.ms": "50", **_of(PRODUCER_SETTINGS, there)}, on_failure=log_failure) as producer:
             return await _pump(options, consumer, producer, ends, total, select, keeps_partitions=target_count == count)
 
 

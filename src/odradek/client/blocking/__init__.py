@@ -3,7 +3,7 @@
 with Producer("127.0.0.1:9092") as producer:
     written = producer.send("orders", b'{"order": 1}').result()
 
-with Consumer("127.0.0.1:9092", group_id="billing", auto_offset_reset="earliest") as consumer:
+with Consumer("127.0.0.1:9092", group_id="billing") as consumer:
     consumer.subscribe("orders")
     for record in consumer:
         print(record.value)

@@ -84,6 +84,6 @@ class DeliveryWait:
 
     def _skip_linger(self) -> None:
         if self._thread.is_usable:
-            flush = self._thread.loop.create_task(self._producer.flush())
+            flush = self._thread.loop.create_task(self._producer._wait_for_deliveries())
             self._flushes.add(flush)
             flush.add_done_callback(self._flushes.discard)

@@ -67,7 +67,7 @@ Result = TypeVar("Result")
 class Consumer(Generic[KeyOrBytes, ValueOrBytes]):
     """The asyncio `Consumer` without `await`, with the same arguments. One thread polls; any thread may call the other methods.
 
-    >>> with Consumer("127.0.0.1:9092", group_id="shipping", auto_offset_reset="earliest") as consumer:
+    >>> with Consumer("127.0.0.1:9092", group_id="shipping") as consumer:
     ...     consumer.subscribe("orders")
     ...     record = consumer.get(timeout_s=10)
     """
@@ -153,9 +153,12 @@ class Consumer(Generic[KeyOrBytes, ValueOrBytes]):
     def close(self, *, is_for_good: bool = False, timeout_s: float = asynchronous.CLOSE_TIMEOUT_S) -> None:
         """Auto-commit, call `on_revoked`, and leave the group. A poll that is waiting in another thread raises ConsumerClosed.
 
+        If an exception is in flight, as in a `finally` clause, the records of the last poll are not committed.
+
         >>> consumer.close()
         """
-        self._close(partial(self._consumer.close, is_for_good=is_for_good, timeout_s=timeout_s))
+        error = self._consumer._exception_in_flight.find()
+        self._close(partial(self._consumer._close, error, is_for_good=is_for_good, timeout_s=timeout_s))
 
     def __enter__(self) -> Self:
         return self.start()
@@ -444,7 +447,8 @@ class Consumer(Generic[KeyOrBytes, ValueOrBytes]):
 
         >>> consumer.unsubscribe()
         """
-        self._started_bridge().run(self._consumer.unsubscribe, runs_callbacks=True)
+        error = self._consumer._exception_in_flight.find()
+        self._started_bridge().run(partial(self._consumer._unsubscribe, error), runs_callbacks=True)
 
     def assign(self, partitions: Iterable[TopicPartition]) -> None:
         """Read exactly these partitions, without joining a group.
@@ -613,6 +617,9 @@ class Consumer(Generic[KeyOrBytes, ValueOrBytes]):
         False
         """
         return self._consumer.is_auto_committing
+
+    def _leave_commits_to_transactions(self) -> None:
+        self._consumer._leave_commits_to_transactions()
 
     def offsets_to_commit(self) -> dict[TopicPartition, OffsetAndMetadata]:
         """The positions with their leader epochs, for `Producer.send_offsets_to_transaction`.

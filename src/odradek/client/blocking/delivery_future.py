@@ -49,6 +49,8 @@ class DeliveryFuture(Future[RecordMetadata]):
 
     delivery: Delivery
     thread: LoopThread
+    # The threads that are waiting for the outcome. They retrieve an error, although another thread's flush may wake up first.
+    _waiter_count: int
 
     __init__ = object.__init__
 
@@ -63,7 +65,7 @@ class DeliveryFuture(Future[RecordMetadata]):
                     _complete(ready, self.delivery)
                 is_pending = not ready.done()
                 try:
-                    vars(self).update(vars(ready))
+                    vars(self).update(vars(ready), _waiter_count=0)
                     if is_pending:
                         self.thread.post(self._watch)
                 except BaseException:
@@ -87,7 +89,16 @@ class DeliveryFuture(Future[RecordMetadata]):
         elif self.thread.is_current and not self.done() and self.delivery.is_done:
             # Its completion is queued after the callback that is running.
             _complete(self, self.delivery)
-        super().exception(timeout)
+        self._waiter_count += 1
+        try:
+            try:
+                super().exception(timeout)
+            finally:
+                self._waiter_count -= 1
+        except TimeoutError:
+            # The error may just have been retrieved for this thread.
+            if not self.delivery.is_done:
+                raise
         return self.delivery.error
 
     def _watch(self) -> None:
@@ -98,6 +109,8 @@ class DeliveryFuture(Future[RecordMetadata]):
             self.delivery.when_done(lambda: self.thread.loop.call_soon(self._finish))
 
     def _finish(self) -> None:
+        if self._waiter_count:
+            self.delivery.retrieve_error()
         self.thread.unlocked(partial(_complete, self, self.delivery))
 
 

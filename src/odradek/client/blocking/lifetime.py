@@ -84,7 +84,7 @@ class Lifetime:
         if self._client() is None:
             self._thread.close(grace_s=AT_EXIT_S)
         elif self._producer is not None:
-            self._thread.finish(partial(self._producer.close, timeout_s=AT_EXIT_S))
+            self._thread.finish(partial(self._producer._close_and_log, AT_EXIT_S))
 
     def _on_worker_exit(self) -> None:
         """The worker's other threads and exit hooks may still use the producer, so it stays open if it can deliver."""
@@ -94,4 +94,4 @@ class Lifetime:
             try:
                 self._thread.run(self._producer._flush_and_log(AT_EXIT_S))
             except OperationTimedOut:
-                self._thread.finish(partial(self._producer.close, timeout_s=0))
+                self._thread.finish(partial(self._producer._close_and_log, 0))

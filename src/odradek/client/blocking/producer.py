@@ -23,6 +23,7 @@ from odradek.client.blocking.per_process import PerProcessClient
 from odradek.client.connection.streams import Connector, TokenSource
 from odradek.client.consumer.core.group_membership import GroupMembership
 from odradek.client.consumer.core.offsets import OffsetAndMetadata
+from odradek.client.errors import DeliveryFailed
 from odradek.client.formats.resolution import KeyType, ValueType
 from odradek.client.frames.serializers import BatchSerializer
 from odradek.client.keywords import (
@@ -33,9 +34,10 @@ from odradek.client.keywords import (
 )
 from odradek.client.metrics.core.statistics import Statistics
 from odradek.client.producer import producer as asynchronous_producer
-from odradek.client.producer.consumed_batch import ConsumedBatch, check_source
+from odradek.client.producer.consumed_batch import ConsumedBatch
 from odradek.client.producer.core.record_parts import Headers
 from odradek.client.producer.delivery import RecordMetadata
+from odradek.client.producer.failures import OnFailure
 from odradek.client.producer.interceptors import Interceptor
 from odradek.client.producer.placement import Partitioner
 from odradek.client.producer.transactions import TransactionBlock
@@ -80,6 +82,7 @@ class Producer(PerProcessClient[asynchronous_producer.Producer[Any, Any]], Gener
         value_serializer: Serializer | RecordSerializer | None = None,
         partitioner: Partitioner | None = None,
         interceptors: Sequence[Interceptor] = (),
+        on_failure: OnFailure | None = None,
         connector: Connector | None = None,
         token: TokenSource | None = None,
         rng: random.Random | None = None,
@@ -107,6 +110,7 @@ class Producer(PerProcessClient[asynchronous_producer.Producer[Any, Any]], Gener
             value_serializer=value_serializer,
             partitioner=partitioner,
             interceptors=interceptors,
+            on_failure=on_failure,
             connector=connector,
             token=token,
             rng=rng,
@@ -119,6 +123,8 @@ class Producer(PerProcessClient[asynchronous_producer.Producer[Any, Any]], Gener
 
     def start(self) -> Self:
         """Start the producer, as `with` does. If the program exits without closing it, it is flushed for up to 30 seconds.
+
+        If records fail in that case, the process exits with status 120.
 
         >>> producer = Producer("127.0.0.1:9092").start()
         >>> producer.close()
@@ -134,9 +140,9 @@ class Producer(PerProcessClient[asynchronous_producer.Producer[Any, Any]], Gener
         try:
             thread.run(producer.__aenter__())
         except BaseException:
-            thread.finish(partial(producer.close, timeout_s=0))
+            thread.finish(partial(producer._close, timeout_s=0))
             raise
-        Lifetime(self, thread, producer.close, producer)
+        Lifetime(self, thread, producer._close_and_log, producer)
         watch_for_fork(self, Producer._on_fork)
         is_from_parent = self._thread is not None or is_importing_for_worker()
         must_wait = is_from_parent and child_may_end_abruptly() and producer._settings[TRANSACTIONAL_ID] is None
@@ -161,19 +167,26 @@ class Producer(PerProcessClient[asynchronous_producer.Producer[Any, Any]], Gener
         return self._direct
 
     def close(self, *, timeout_s: float | None = None) -> None:
-        """Flush, abort a transaction that is still open, and disconnect. Records that are pending after `timeout_s` fail and are logged.
+        """Flush, abort a transaction that is still open, and disconnect. Records that are pending after `timeout_s` fail.
+
+        Raises:
+            DeliveryFailed: as in the asyncio `close`.
 
         >>> producer.close()
         """
+        self._close(timeout_s, self._client._exception_in_flight.find(), is_certain=False)
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+        self._close(asynchronous_producer.close_timeout_s(error), error, is_certain=True)
+
+    def _close(self, timeout_s: float | None, in_flight: BaseException | None, *, is_certain: bool) -> None:
         if self._thread is None:
             return
         if self._direct is not None and self._thread.is_inside_send:
             self._direct.is_closed_inside = True
             self._client._accumulator.discard_partial_records()
-        self._thread.finish(partial(self._client.close, timeout_s=timeout_s))
-
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
-        self.close(timeout_s=asynchronous_producer.close_timeout_s(error))
+        self._thread.finish(partial(self._client._close, timeout_s=timeout_s))
+        self._client._raise_after_close(in_flight, is_certain=is_certain)
 
     def send(
         self,
@@ -246,6 +259,8 @@ class Producer(PerProcessClient[asynchronous_producer.Producer[Any, Any]], Gener
         """
         thread = self._opened()
         flush = flush or (self._delivery_wait is not None and child_may_end_abruptly())
+        if not flush:
+            self._opened_direct().note_send()
         return thread.run(
             self._client.send_many(
                 topic, values, keys=keys, partitions=partitions, timestamps_ms=timestamps_ms, headers=headers, flush=flush
@@ -253,15 +268,26 @@ class Producer(PerProcessClient[asynchronous_producer.Producer[Any, Any]], Gener
         )
 
     def flush(self, *, timeout_s: float | None = None) -> None:
-        """Wait until the records that were sent before are delivered or have failed. Raises OperationTimedOut after `timeout_s`.
+        """Wait until the records that were sent before are delivered or have failed.
+
+        Raises:
+            DeliveryFailed: records have failed, and the program has not retrieved their errors. The producer remains usable.
+            OperationTimedOut: records are still pending after `timeout_s`.
 
         >>> delivery = producer.send("drinks", "tea")
         >>> producer.flush()
         >>> delivery.done()
         True
         """
-        if self._thread is not None:
-            self._opened().run(self._client.flush(timeout_s=timeout_s))
+        if self._thread is None:
+            return
+        direct = self._opened_direct()
+        try:
+            self._opened().run(self._client._flush(timeout_s, direct.unflushed_since()))
+        except DeliveryFailed:
+            direct.note_flush()
+            raise
+        direct.note_flush()
 
     def partitions(self, topic: str, *, timeout_s: float | None = None, refresh: bool = False) -> int:
         """Return the number of partitions of a topic.
@@ -311,8 +337,7 @@ class Producer(PerProcessClient[asynchronous_producer.Producer[Any, Any]], Gener
         It aborts, rewinds and retries like the asyncio `transaction_from`.
 
         >>> from odradek.client.blocking import Consumer
-        >>> settings = {"group.id": "blocking-copy", "auto.offset.reset": "earliest", "enable.auto.commit": False}
-        >>> with Consumer("127.0.0.1:9092", settings) as consumer:
+        >>> with Consumer("127.0.0.1:9092", group_id="blocking-copy") as consumer:
         ...     consumer.subscribe("orders")
         ...     with producer.transaction_from(consumer) as records:
         ...         for record in records:
@@ -320,7 +345,7 @@ class Producer(PerProcessClient[asynchronous_producer.Producer[Any, Any]], Gener
         >>> records.is_committed
         True
         """
-        check_source(is_auto_committing=consumer.is_auto_committing, group_id=consumer.membership.group_id)
+        consumer._leave_commits_to_transactions()
         self._opened().run(self._client._prepare_next())
         has_begun = False
         try:

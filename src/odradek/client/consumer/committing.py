@@ -18,6 +18,7 @@ from odradek.client.connection.requester import Deadline, Requester
 from odradek.client.connection.topic_leaders import TopicLeaders
 from odradek.client.consumer.core.offsets import OffsetAndMetadata
 from odradek.client.consumer.core.positions import PartitionState, Positions
+from odradek.client.consumer.core.skipped_records import with_note
 from odradek.client.consumer.errors import CommitFailed, ConsumerClosed
 from odradek.client.consumer.expiring_calls import ExpiringCalls
 from odradek.client.consumer.group_member import GroupMember
@@ -52,6 +53,7 @@ class OffsetCommitter:
         group_id: str,
         interval_s: float | None,
         timeout_s: float,
+        time_ns: Callable[[], int],
     ) -> None:
         self.interval_s = interval_s
         # `close` limits the time that automatic commits may take.
@@ -65,6 +67,7 @@ class OffsetCommitter:
         self._leaders = leaders
         self._group_id = group_id
         self._timeout_s = timeout_s
+        self._time_ns = time_ns
         self._turn = asyncio.Lock()
         self._due_s = 0.0
         self._background: asyncio.Task[None] | None = None
@@ -116,6 +119,15 @@ class OffsetCommitter:
             if self._leaders.error_of(partition.topic) != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         }
 
+    def with_notes(self, offsets: Mapping[TopicPartition, OffsetAndMetadata]) -> Offsets:
+        """The offsets, with a note in the metadata of the partitions that have skipped deleted records."""
+        noted = dict(offsets)
+        for state in self._states_of(offsets):
+            if state.skipped is not None and state.skipped.is_recent(self._time_ns() // 1_000_000):
+                offset = offsets[state.partition]
+                noted[state.partition] = OffsetAndMetadata(offset.offset, with_note(offset.metadata, state.skipped), offset.leader_epoch)
+        return noted
+
     def _states_of(self, offsets: Mapping[TopicPartition, OffsetAndMetadata]) -> list[PartitionState]:
         return [state for partition in offsets if (state := self._positions.get(partition)) is not None]
 
@@ -148,7 +160,7 @@ class OffsetCommitter:
                     self._check_ownership(member, offsets, states)
                 sent_as = None if member is None else member.membership
                 sent_s = asyncio.get_running_loop().time()
-                error = await self._send(CommitOffsets(offsets, sent_as, topic_ids), deadline)
+                error = await self._send(CommitOffsets(self.with_notes(offsets), sent_as, topic_ids), deadline)
                 if error is None:
                     if member is not None:
                         member.on_commit_accepted(sent_s)

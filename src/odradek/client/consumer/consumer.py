@@ -1,6 +1,6 @@
 """Reads records from any Kafka cluster, alone or as a member of a group.
 
-    async with Consumer("127.0.0.1:9092", group_id="billing", auto_offset_reset="earliest") as consumer:
+    async with Consumer("127.0.0.1:9092", group_id="billing") as consumer:
         await consumer.subscribe("orders")
         async for record in consumer:
             print(record.value)
@@ -59,6 +59,7 @@ from odradek.client.metrics.optional_tracing import tracing_of
 from odradek.client.metrics.telemetry import Telemetry
 from odradek.client.record_types import KeyOrBytes, ValueOrBytes
 from odradek.client.runtime.client_tasks import ClientTasks
+from odradek.client.runtime.exception_in_flight import ExceptionInFlight
 from odradek.client.runtime.loop_time import TIMER_S, monotonic_ms
 from odradek.client.runtime.signals import first_of
 from odradek.client.serialization import Deserializer, RecordDeserializer
@@ -91,7 +92,7 @@ WAKE_INTERVAL_S_MIN: Final = 0.01
 class Consumer(RecordProcessing[KeyOrBytes, ValueOrBytes], ReadingPositions, PartitionSharing):
     """Reads records. Common settings are keywords, and `settings` takes any setting by its Kafka name.
 
-    >>> async with Consumer("127.0.0.1:9092", group_id="billing", auto_offset_reset="earliest") as consumer:
+    >>> async with Consumer("127.0.0.1:9092", group_id="billing") as consumer:
     ...     await consumer.subscribe("orders")
     ...     record = await consumer.get(timeout_s=10)
     """
@@ -170,6 +171,7 @@ class Consumer(RecordProcessing[KeyOrBytes, ValueOrBytes], ReadingPositions, Par
         background = self._background
         self._tasks: ClientTasks = ClientTasks(lambda _: background._fetcher.arrived.set())
         self._calls = ExpiringCalls()
+        self._exception_in_flight = ExceptionInFlight()
         self._is_started = self._is_torn_down = False
         self._closing: asyncio.Task[None] | None = None
         self._polled_s = self._yielded_s = 0.0
@@ -215,7 +217,7 @@ class Consumer(RecordProcessing[KeyOrBytes, ValueOrBytes], ReadingPositions, Par
             on_found=self._wake,
             coordinator_id=lambda: None if self._member is None else self._member.coordinator_id,
             time_ns=self._time_ns,
-            is_reset_default=not self._settings.is_given(setting.AUTO_OFFSET_RESET),
+            is_tailing=self._group_id is None and not self._settings.is_given(setting.AUTO_OFFSET_RESET),
         )
         self._fetcher = Fetcher(
             self._positions,
@@ -235,7 +237,6 @@ class Consumer(RecordProcessing[KeyOrBytes, ValueOrBytes], ReadingPositions, Par
             on_truncated=self._finder.on_truncated,
             on_recreated=self._finder.on_recreated,
             now_ms=monotonic_ms,
-            warns_of_aborts=not self._settings.is_given(setting.ISOLATION_LEVEL),
         )
 
     def _build_committing(self) -> None:
@@ -250,6 +251,7 @@ class Consumer(RecordProcessing[KeyOrBytes, ValueOrBytes], ReadingPositions, Par
             group_id=self._group_id or "",
             interval_s=interval_s,
             timeout_s=self._timeout_s,
+            time_ns=self._time_ns,
         )
         self._rebalancing = ConsumerRebalancing(
             self._positions,
@@ -301,6 +303,8 @@ class Consumer(RecordProcessing[KeyOrBytes, ValueOrBytes], ReadingPositions, Par
     async def close(self, *, is_for_good: bool = False, timeout_s: float = CLOSE_TIMEOUT_S) -> None:
         """Auto-commit, call `on_revoked`, and leave the group. A poll that is waiting in another task raises ConsumerClosed.
 
+        If an exception is in flight, as in a `finally` clause, the records of the last poll are not committed.
+
         `timeout_s` limits the wait for brokers; it does not interrupt a callback. Called from a callback, `close` returns immediately,
         and the consumer closes when the rebalance has completed.
 
@@ -308,11 +312,15 @@ class Consumer(RecordProcessing[KeyOrBytes, ValueOrBytes], ReadingPositions, Par
 
         >>> await consumer.close()
         """
+        await self._close(self._exception_in_flight.find(), is_for_good=is_for_good, timeout_s=timeout_s)
+
+    async def _close(self, error: BaseException | None, *, is_for_good: bool = False, timeout_s: float = CLOSE_TIMEOUT_S) -> None:
         self._check_not_in_handler("close")
         self._note_close()
         if not self._is_started:
             return
         if self._closing is None:
+            self._rewind_after(error)
             self._delivery.window.close()
             deadline_s = self._clock() + timeout_s
             if self._run is not None:
@@ -374,10 +382,19 @@ class Consumer(RecordProcessing[KeyOrBytes, ValueOrBytes], ReadingPositions, Par
             super()._on_left()
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
-        if kind is not None:
-            # The exception may have interrupted the processing of the latest records, so they must not be committed.
+        await self._close(error)
+
+    def _rewind_after(self, error: BaseException | None) -> None:
+        if error is not None:
             self._delivery.rewind()
-        await self.close()
+
+    def _leave_commits_to_transactions(self) -> None:
+        """For `transaction_from`. An auto-commit would skip the input of an aborted transaction."""
+        if self._group_id is None:
+            raise Misuse("transaction_from needs a consumer with a group.id")
+        if self.is_auto_committing and self._settings.is_given(setting.ENABLE_AUTO_COMMIT):
+            raise Misuse("transaction_from commits the consumer's offsets itself: remove enable.auto.commit=true")
+        self._committer.interval_s = None
 
     # Polling
 

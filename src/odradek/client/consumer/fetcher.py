@@ -22,7 +22,6 @@ from odradek.client.connection.core.backoff import retry_backoff_ms
 from odradek.client.connection.core.failover import Route
 from odradek.client.connection.requester import Requester
 from odradek.client.connection.topic_leaders import TopicLeaders
-from odradek.client.consumer.abort_warning import warn_of_abort
 from odradek.client.consumer.core.fetch_session import FetchSession, FetchSettings
 from odradek.client.consumer.core.fetched_part import FetchedPart
 from odradek.client.consumer.core.malformed_batch import MalformedBatch, intact_prefix, locate_malformed
@@ -63,7 +62,6 @@ class Fetcher:
         on_truncated: Callable[[TopicPartition, Truncation], None],
         on_recreated: Callable[[TopicPartition], None],
         now_ms: Callable[[], int],
-        warns_of_aborts: bool = False,
     ) -> None:
         self.arrived = Signal()
         self.counters = Counters()
@@ -79,7 +77,6 @@ class Fetcher:
         self._on_truncated = on_truncated
         self._on_recreated = on_recreated
         self._now_ms = now_ms
-        self._warns_of_aborts = warns_of_aborts
         self._is_buffer_full = False
         self._sessions: dict[int, FetchSession] = {}
         self._busy: dict[int, asyncio.Task[None]] = {}
@@ -417,8 +414,6 @@ class Fetcher:
         if part.end_offset > state.fetch_offset:
             self.counters.bytes += len(part.data)
             self.counters.batches += part.batch_count
-            if self._warns_of_aborts and warn_of_abort(part):
-                self._warns_of_aborts = False
             if self._history is not None:
                 self._history.on_fetched(state, part, source)
             state.add(part, source.leader_epoch)

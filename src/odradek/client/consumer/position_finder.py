@@ -19,6 +19,7 @@ from odradek.client.connection.core.keyed_call import ApiResult, Ask
 from odradek.client.connection.requester import Deadline, Requester
 from odradek.client.consumer.core.offsets import OffsetAndMetadata
 from odradek.client.consumer.core.positions import NO_EPOCH, PartitionState, Positions
+from odradek.client.consumer.core.skipped_records import add_skipped, split_note
 from odradek.client.consumer.core.truncation import Truncation
 from odradek.client.consumer.errors import NoOffset as NoOffset
 from odradek.client.consumer.errors import RecordsLost as RecordsLost
@@ -60,9 +61,12 @@ class PositionFinder:
         on_found: Callable[[], None],
         time_ns: Callable[[], int],
         coordinator_id: Callable[[], int | None] = lambda: None,
-        is_reset_default: bool = False,
+        is_tailing: bool = False,
     ) -> None:
-        """`coordinator_id` returns the broker at which the consumer is a member, if it is one."""
+        """`coordinator_id` returns the broker at which the consumer is a member, if it is one.
+
+        With `is_tailing`, a partition starts at its end. `reset` then applies only to a position that was deleted.
+        """
         # Policies that replace `reset`, by topic.
         self.reset_by_topic: dict[str, str] = {}
         self._coordinator_id = coordinator_id
@@ -71,9 +75,7 @@ class PositionFinder:
         self._group_requester = group_requester
         self._group_id = group_id
         self._reset = reset
-        self._warns_of_start = is_reset_default and group_id is not None
-        # The partitions without a committed offset that are being moved to their end, although the application did not choose that.
-        self._starting_at_end: set[TopicPartition] = set()
+        self._is_tailing = is_tailing
         self._is_committed_only = is_committed_only
         self._timeout_s = timeout_s
         self._on_found = on_found
@@ -216,13 +218,16 @@ class PositionFinder:
         for state in self._pending(unknown, lookup):
             if (found := committed.get(state.partition)) is not None:
                 state.start_at(found.offset, NO_EPOCH if found.leader_epoch is None else found.leader_epoch)
-                state.resume_from(OffsetAndMetadata(found.offset, found.metadata or ""))
+                metadata, skipped = split_note(found.metadata or "")
+                state.resume_from(OffsetAndMetadata(found.offset, metadata))
+                # After an aborted transaction, the same gap is found again.
+                state.skipped = skipped
             elif state.start_offset is not None:
                 state.seek(state.start_offset)
+            elif self._is_tailed(state.partition):
+                state.reset(LATEST_TIMESTAMP)
             elif (timestamp := self._reset_timestamp(state.partition, now_ms)) is not None:
                 state.reset(timestamp)
-                if self._warns_of_start and state.partition.topic not in self.reset_by_topic:
-                    self._starting_at_end.add(state.partition)
             else:
                 state.error = NoOffset(f"{state.partition} has no committed offset, and auto.offset.reset is none")
         if unknown:
@@ -254,6 +259,8 @@ class PositionFinder:
                 if offsets[state.partition] == UNKNOWN_OFFSET:
                     # No record is that late.
                     state.reset(LATEST_TIMESTAMP)
+                elif timestamp == EARLIEST_TIMESTAMP and self._tails_from_beyond_end(state, offsets[state.partition]):
+                    state.reset(LATEST_TIMESTAMP)
                 else:
                     state.start_at(offsets[state.partition])
                     self._report_reset(state, offsets[state.partition])
@@ -271,6 +278,14 @@ class PositionFinder:
             if isinstance(error := refused.get(state.partition), BrokerError):
                 self._fail(state, error)
 
+    def _tails_from_beyond_end(self, state: PartitionState, log_start_offset: int) -> bool:
+        """A consumer that reads only new records must not read the whole log because its position was past the end."""
+        missing = self._out_of_range.get(state.partition)
+        return self._is_tailed(state.partition) and missing is not None and missing.state is state and missing.position > log_start_offset
+
+    def _is_tailed(self, partition: TopicPartition) -> bool:
+        return self._is_tailing and partition.topic not in self.reset_by_topic
+
     def _report_reset(self, state: PartitionState, offset: int) -> None:
         """The message has all details, because a program without a logging setup prints nothing else."""
         owner, position, resumed_from = self._out_of_range.pop(state.partition, (None, offset, None))
@@ -278,21 +293,12 @@ class PositionFinder:
             # The finished records that retention has left are still finished.
             state.resumed_from = resumed_from
             state.skipped_count += offset - position
+            state.skipped = add_skipped(state.skipped, offset - position, self._time_ns() // 1_000_000)
             log.warning(
                 "records were deleted before they were read; skipping offsets %d to %d of %s", position, offset - 1, state.partition
             )
         elif owner is state and position > offset:
             log.warning("the position is past the end of the log; moving from offset %d to %d of %s", position, offset, state.partition)
-        elif self._warns_of_start and offset > 0 and state.partition in self._starting_at_end:
-            self._warns_of_start = False
-            log.warning(
-                "the group has no committed offset and starts at the end; %s skips the records before offset %d of %s. "
-                "Set auto.offset.reset to earliest to read them, or to latest to confirm this",
-                self._group_id,
-                offset,
-                state.partition,
-            )
-        self._starting_at_end.discard(state.partition)
 
     def _fail(self, state: PartitionState, error: BrokerError) -> None:
         if error.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:

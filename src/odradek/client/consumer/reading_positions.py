@@ -15,6 +15,7 @@ from odradek.client.connection.requester import Deadline, Requester
 from odradek.client.consumer.committing import OffsetCommitter
 from odradek.client.consumer.core.offsets import OffsetAndMetadata, as_offset
 from odradek.client.consumer.core.positions import NO_EPOCH, PartitionState, Positions
+from odradek.client.consumer.core.skipped_records import split_note
 from odradek.client.consumer.errors import CommitFailed
 from odradek.client.consumer.fetcher import Fetcher
 from odradek.client.consumer.position_finder import RETRY_S, PositionFinder
@@ -279,7 +280,7 @@ class ReadingPositions(ABC):
         >>> consumer.offsets_to_commit()
         {TopicPartition(topic='orders', partition=0): OffsetAndMetadata(offset=1, metadata='', leader_epoch=0)}
         """
-        return self._committer.offsets()
+        return self._committer.with_notes(self._committer.offsets())
 
     async def commit(self, offsets: Offsets | None = None) -> None:
         """Commit the offsets of the next records to read; by default the positions, which cover every record that was received.
@@ -336,7 +337,12 @@ class ReadingPositions(ABC):
         """
         wanted = dict.fromkeys(self._positions if partitions is None else as_partitions(partitions))
         found = await self._request(self._finder.committed(wanted))
-        return {one: OffsetAndMetadata(found[one].offset, found[one].metadata, found[one].leader_epoch) for one in wanted if one in found}
+        offsets = {}
+        for partition in wanted:
+            if (committed := found.get(partition)) is not None:
+                metadata, _ = split_note(committed.metadata)
+                offsets[partition] = OffsetAndMetadata(committed.offset, metadata, committed.leader_epoch)
+        return offsets
 
     def _state(self, partition: TopicPartition) -> PartitionState:
         partition = as_partition(partition)

@@ -7,6 +7,7 @@ import re
 from abc import abstractmethod
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -16,6 +17,7 @@ from odradek.client.arguments import as_assignment, check_rebalance_callbacks, c
 from odradek.client.connection.requester import Requester
 from odradek.client.connection.topic_leaders import TopicLeaders
 from odradek.client.consumer.classic_member import ClassicMember
+from odradek.client.consumer.committing import OffsetCommitter
 from odradek.client.consumer.consumer_member import ConsumerMember
 from odradek.client.consumer.core.assignors import BuiltInAssignor
 from odradek.client.consumer.core.group_membership import GroupMembership
@@ -28,6 +30,7 @@ from odradek.client.consumer.group_topics import WatchedTopics
 from odradek.client.consumer.rebalancing import ConsumerRebalancing
 from odradek.client.runtime.abandonment import ClosedWhenAbandoned
 from odradek.client.runtime.client_tasks import ClientTasks
+from odradek.client.runtime.exception_in_flight import ExceptionInFlight
 from odradek.config.client import consumer_settings as setting
 from odradek.config.client.common_settings import REQUEST_TIMEOUT_MS
 from odradek.config.settings import Settings
@@ -47,6 +50,8 @@ class PartitionSharing(ClosedWhenAbandoned):
     _leaders: TopicLeaders
     _topics: WatchedTopics
     _rebalancing: ConsumerRebalancing
+    _committer: OffsetCommitter
+    _exception_in_flight: ExceptionInFlight
     _tasks: ClientTasks
     _timeout_s: float
     # None unless the consumer is subscribed.
@@ -61,6 +66,10 @@ class PartitionSharing(ClosedWhenAbandoned):
     @abstractmethod
     def _check_not_in_handler(self, call: str) -> None:
         """Raise Misuse if the caller is a handler of `process`."""
+
+    @abstractmethod
+    def _rewind_after(self, error: BaseException | None) -> None:
+        """Keep the records of the last poll from being committed if an exception may have interrupted their processing."""
 
     @abstractmethod
     def _note_poll(self) -> None:
@@ -121,7 +130,11 @@ class PartitionSharing(ClosedWhenAbandoned):
         >>> consumer.assignment
         frozenset()
         """
+        await self._unsubscribe(self._exception_in_flight.find())
+
+    async def _unsubscribe(self, error: BaseException | None) -> None:
         await self._wait_for_rebalance("unsubscribe")
+        self._rewind_after(error)
         self._start_leaving(is_for_good=False, deadline_s=asyncio.get_running_loop().time() + self._timeout_s)
         await self._rebalancing.wait(None)
         self._rebalancing.raise_error()
@@ -173,7 +186,10 @@ class PartitionSharing(ClosedWhenAbandoned):
         if self._group_id is None:
             raise Misuse("this consumer has no group.id")
         member = self._member
-        return member.membership if member is not None else GroupMembership(self._group_id)
+        membership = member.membership if member is not None else GroupMembership(self._group_id)
+        if self._committer.interval_s is None:
+            return membership
+        return replace(membership, is_auto_committing=True)
 
     @property
     def _is_rebalancing(self) -> bool:

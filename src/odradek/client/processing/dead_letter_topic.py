@@ -15,6 +15,7 @@ from odradek.client.consumer.core.consumer_record import ConsumerRecord
 from odradek.client.dead_letters.retention import create_dlq_topic
 from odradek.client.errors import BrokerError, BufferFull
 from odradek.client.processing.core.dead_letter import SHORT_TEXT_BYTES_MAX, TEXT_BYTES_MAX, Stage, dead_letter_headers
+from odradek.client.producer.failures import log_failure
 from odradek.client.producer.producer import Producer
 from odradek.config.client.admin_settings import ADMIN_SETTINGS
 from odradek.config.client.producer_settings import PRODUCER_SETTINGS
@@ -85,7 +86,9 @@ class DeadLetterTopic:
     async def _send(self, record: ConsumerRecord, headers: list[Header]) -> None:
         if self._producer is None:
             settings = {**self._shared_settings(PRODUCER_SETTINGS), **_PRODUCER_SETTINGS}
-            self._producer = await Producer(settings=settings, connector=self._connector, rng=self._rng, time_ns=self._time_ns).start()
+            self._producer = await Producer(
+                settings=settings, connector=self._connector, rng=self._rng, time_ns=self._time_ns, on_failure=log_failure
+            ).start()
         while True:
             try:
                 # It gets the current time, because retention would delete a dead letter from an old backlog immediately.

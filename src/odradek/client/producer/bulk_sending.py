@@ -52,7 +52,7 @@ class BulkSending(RecordSending[SentKey, SentValue]):
         """Wait until half of `buffer.memory` is free."""
 
     @abstractmethod
-    async def flush(self) -> None:
+    async def _wait_for_deliveries(self) -> None:
         """Wait until every record that was sent before is delivered or has failed."""
 
     @abstractmethod
@@ -96,7 +96,7 @@ class BulkSending(RecordSending[SentKey, SentValue]):
         """Send one record for each value, wait until all are delivered, and return their number. This is the fastest way to produce.
 
         `keys`, `partitions`, `timestamps_ms` and `headers` have one item for each value. With `flush=False` the call waits only for
-        metadata and buffer space; a later failure is logged, or fails the transaction.
+        metadata and buffer space; `flush` or `close` raises a later failure, or it fails the transaction.
 
         Raises:
             ClientError: a record failed. Others may have been delivered.
@@ -115,7 +115,7 @@ class BulkSending(RecordSending[SentKey, SentValue]):
             else:
                 count = await self._place(topic, _rows(values, keys, partitions, timestamps_ms, headers), pending, are_rows=True)
         if flush:
-            await self.flush()
+            await self._wait_for_deliveries()
         _raise_failed(pending)
         return count
 
@@ -160,7 +160,7 @@ class BulkSending(RecordSending[SentKey, SentValue]):
                         raise
                     raise Misuse(f"row {count + taken - 1} of the frame (counted from 0): {error}") from error
                 size_bytes += block.size_bytes
-        await self.flush()
+        await self._wait_for_deliveries()
         _raise_failed(sent.batches)
         _raise_first([delivery.error for delivery in sent.late])
         if count and (warning := await self.retention_warning(topic, size_bytes=size_bytes)):
@@ -177,7 +177,7 @@ class BulkSending(RecordSending[SentKey, SentValue]):
     async def send_rows(self, topic: str, rows: Iterable[tuple[Any, ...]], into: BlockDelivery) -> int:
         """Accept one record for each row of key, value, partition, timestamp and headers, and return their number.
 
-        The call waits only for metadata and buffer space. After a `flush`, `into.error` reports a failure. Records that were
+        The call waits only for metadata and buffer space. `into.error` reports a failure once `into.is_done`. Records that were
         delivered are removed from `into`, so one can serve any number of calls.
 
         Raises:
@@ -220,7 +220,7 @@ class BulkSending(RecordSending[SentKey, SentValue]):
                     count += await self._send_each(topic, ((key, value, None, None, None) for key, value in pairs), flush=True)
                 else:
                     count += await self._place(topic, iter(block), pending, are_pairs=are_pairs)
-        await self.flush()
+        await self._wait_for_deliveries()
         _raise_failed(pending)
         return count
 
@@ -268,7 +268,7 @@ class BulkSending(RecordSending[SentKey, SentValue]):
         if into is not None:
             into += deliveries
         if flush:
-            await self.flush()
+            await self._wait_for_deliveries()
         _raise_first([delivery.error for delivery in deliveries])
         return len(deliveries)
 

@@ -68,9 +68,3 @@ class ConsumedBatch(list["ConsumerRecord[Key, Value]"], Generic[Key, Value]):
             log.warning("a transaction failed and its input will be read again: %s", error)
             return True
         return False
-
-
-def check_source(*, is_auto_committing: bool, group_id: str) -> None:
-    """Raise Misuse for a consumer whose offsets a transaction cannot control."""
-    if is_auto_committing or not group_id:
-        raise Misuse("transaction_from needs a consumer with a group.id and enable.auto.commit=false")

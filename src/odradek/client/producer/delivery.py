@@ -11,6 +11,7 @@ from typing import Any, final
 from odradek.base.errors import Misuse
 from odradek.base.identifiers import NO_TIMESTAMP
 from odradek.client.errors import ClientError
+from odradek.client.producer.core.failure_tally import FailureTally
 from odradek.client.producer.core.pending_batch import UNKNOWN_OFFSET, PendingBatch
 
 
@@ -33,12 +34,12 @@ def settle(future: asyncio.Future[None]) -> None:
 
 @final
 class Delivery:
-    """One accepted record. Awaiting it is optional: `Producer.flush` waits for all records, and unretrieved failures are logged.
+    """One accepted record. Awaiting it is optional: `Producer.flush` waits for all records, and raises unretrieved failures.
 
     Cancelling the `await` does not cancel the record.
     """
 
-    __slots__ = ("_batch", "_error", "_index", "_listeners", "_timestamp_ms", "hurry", "is_error_retrieved")
+    __slots__ = ("_batch", "_error", "_index", "_listeners", "_timestamp_ms", "hurry", "is_error_retrieved", "tally")
 
     def __init__(self, timestamp_ms: int, hurry: Any) -> None:
         self._batch: PendingBatch | None = None
@@ -46,6 +47,8 @@ class Delivery:
         self._timestamp_ms = timestamp_ms
         self._error: ClientError | None = None
         self.is_error_retrieved = False
+        # Counts this record if it has failed without a batch.
+        self.tally: FailureTally | None = None
         # Tells the producer that a caller is waiting, so that the batch need not linger.
         self.hurry = hurry
         # Used only until the record has a batch.
@@ -59,13 +62,19 @@ class Delivery:
 
     @property
     def error(self) -> ClientError | None:
-        """Why the record failed; None while it is pending and after it was delivered. An error that was read here is not logged."""
+        """Why the record failed; None while it is pending and after it was delivered. Reading it retrieves the error."""
+        return self.retrieve_error()
+
+    def retrieve_error(self) -> ClientError | None:
+        """Return `error`. `flush` and `close` will not raise it for this record."""
         error = self.peek_error()
         if error is not None and not self.is_error_retrieved:
             self.is_error_retrieved = True
             batch, _ = self._locate()
             if batch is not None:
-                batch.errors_retrieved += 1
+                batch.count_retrieved(1)
+            elif self.tally is not None:
+                self.tally.count -= 1
         return error
 
     def peek_error(self) -> ClientError | None:

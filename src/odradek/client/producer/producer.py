@@ -15,6 +15,7 @@ import logging
 import random
 import threading
 import time
+import weakref
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
@@ -29,7 +30,7 @@ from odradek.client.connection.node_pool import NodePool
 from odradek.client.connection.requester import Requester
 from odradek.client.connection.topic_leaders import TopicLeaders
 from odradek.client.errors import BufferFull as BufferFull
-from odradek.client.errors import ClientError, NoBrokersAvailable, OperationTimedOut
+from odradek.client.errors import ClientError, DeliveryFailed, NoBrokersAvailable, OperationTimedOut, TransactionAborted
 from odradek.client.formats.resolution import KeyType, ValueType, serializer_for
 from odradek.client.history.write_history import WriteHistory
 from odradek.client.keywords import (
@@ -43,12 +44,13 @@ from odradek.client.metrics.core.client_metrics import metrics_of_producer
 from odradek.client.metrics.core.statistics import Statistics
 from odradek.client.metrics.optional_tracing import tracing_of
 from odradek.client.metrics.telemetry import Telemetry
+from odradek.client.producer import exit_status
 from odradek.client.producer.bulk_sending import BulkSending
 from odradek.client.producer.core.accumulator import Accumulator
 from odradek.client.producer.core.pending_batch import PendingBatch
 from odradek.client.producer.core.record_parts import Headers
 from odradek.client.producer.delivery import Delivery
-from odradek.client.producer.failure_log import FailureLog
+from odradek.client.producer.failures import OnFailure, UnretrievedFailures
 from odradek.client.producer.interceptors import Interceptor, notify_interceptors
 from odradek.client.producer.limits import limits_of
 from odradek.client.producer.partitioner_forms import as_partitioner
@@ -61,6 +63,7 @@ from odradek.client.producer.unfinished_records import UnfinishedRecords
 from odradek.client.record_types import SentKey, SentValue
 from odradek.client.runtime.abandonment import ClosedWhenAbandoned
 from odradek.client.runtime.client_tasks import ClientTasks
+from odradek.client.runtime.exception_in_flight import ExceptionInFlight
 from odradek.client.runtime.forks import FORKED, watch_for_fork
 from odradek.client.runtime.loop_time import monotonic_ms
 from odradek.client.serialization import PairSerializer, RecordSerializer, Serializer, function_serializer, pair_serializer
@@ -117,12 +120,15 @@ class Producer(BulkSending[SentKey, SentValue], TransactionalSending, ClosedWhen
         value_serializer: Serializer | RecordSerializer | None = None,
         partitioner: Partitioner | None = None,
         interceptors: Sequence[Interceptor] = (),
+        on_failure: OnFailure | None = None,
         connector: Connector | None = None,
         token: TokenSource | None = None,
         rng: random.Random | None = None,
         time_ns: Callable[[], int] = time.time_ns,
     ) -> None:
         """`key` and `value` take a type or a serde, as in `value=Order`. Without them or a serializer, keys and values are bytes or text.
+
+        `on_failure` receives the failures that the program has not retrieved after a second. `flush` and `close` then raise none.
 
         `time_ns` is the clock for record timestamps.
 
@@ -165,6 +171,8 @@ class Producer(BulkSending[SentKey, SentValue], TransactionalSending, ClosedWhen
             self._key_serializer = self._value_serializer = None
         self._partitioner = as_partitioner(partitioner)
         self._interceptors = interceptors
+        self._on_failure = on_failure
+        self._exception_in_flight = ExceptionInFlight()
         self._rng = rng or random.Random()
         self._time_ns = time_ns
         identity = ClientIdentity(self._settings[CLIENT_ID] or "odradek-producer", VERSION)
@@ -203,7 +211,7 @@ class Producer(BulkSending[SentKey, SentValue], TransactionalSending, ClosedWhen
         self._loop = asyncio.get_running_loop()
         self._loop_thread_id = threading.get_ident()
         clock = self._loop.time
-        self._failure_log = FailureLog()
+        self._failures = UnretrievedFailures(None if self._on_failure is None else self._call_on_failure)
         self._requester = requester = Requester(self._pool, request_timeout_s=self._settings[REQUEST_TIMEOUT_MS] / 1_000)
         self._leaders = TopicLeaders(
             requester,
@@ -278,6 +286,7 @@ class Producer(BulkSending[SentKey, SentValue], TransactionalSending, ClosedWhen
             )
             self._tasks.begin(self._telemetry.run(), "metrics")
         self._is_open = True
+        self._watch_for_exit()
         self._sees_each_record = bool(self._interceptors) or self._pair_serializer is not None or self._tracing is not None
         self._is_plain = transactional_id is None and not self._interceptors and self._tracing is None
         if transactional_id is not None:
@@ -291,13 +300,59 @@ class Producer(BulkSending[SentKey, SentValue], TransactionalSending, ClosedWhen
         if self._is_open or self._is_closing:
             raise Misuse("a producer can be started only once: create a new one")
 
+    def _watch_for_exit(self) -> None:
+        """A program can end without closing the producer, and even without cancelling the tasks of its loop."""
+        key, reference = id(self), weakref.ref(self)
+
+        def find_pending() -> DeliveryFailed | None:
+            producer = reference()
+            if producer is None or not (count := producer._unfinished.count):
+                return None
+            return DeliveryFailed(count, None, ClientError("the program exited before they were acknowledged"))
+
+        if self._on_failure is None:
+            exit_status.watch(key, find_pending)
+        self._forget_exit = weakref.finalize(self, exit_status.forget, key)
+        self._forget_exit.atexit = False
+
     async def close(self, *, timeout_s: float | None = None) -> None:
-        """Flush, abort a transaction that is still open, and disconnect. Records that are pending after `timeout_s` fail and are logged.
+        """Flush, abort a transaction that is still open, and disconnect. Records that are pending after `timeout_s` fail.
 
         Without `timeout_s`, `max.block.ms` and `delivery.timeout.ms` limit the wait. A second call waits for the first.
 
+        Raises:
+            DeliveryFailed: records have failed, and the program has not retrieved their errors. The producer is closed anyway.
+                If another exception is in flight, that one gets a note instead.
+
         >>> await producer.close()
         """
+        in_flight = self._exception_in_flight.find()
+        await self._close(timeout_s=timeout_s)
+        self._raise_after_close(in_flight, is_certain=False)
+
+    def _raise_after_close(self, in_flight: BaseException | None, *, is_certain: bool) -> None:
+        """`is_certain` is false if the program may be in an `except` clause, which would discard a note along with `in_flight`."""
+        if self._is_forked or not self._closed.is_set():
+            return
+        if in_flight is None or _is_successful_exit(in_flight):
+            if (failure := self._failures.take(self._failures.serial)) is not None:
+                raise failure
+            return
+        self._failures.report()
+        if (failure := self._failures.peek()) is not None:
+            in_flight.add_note(str(failure))
+        if is_certain:
+            self._failures.take(self._failures.serial)
+
+    async def _close_abandoned(self) -> None:
+        await self._close_and_log()
+
+    async def _close_and_log(self, timeout_s: float | None = None) -> None:
+        """Close a producer that the program has not closed. Its failures fail the process at its exit."""
+        await self._close(timeout_s=timeout_s)
+        self._failures.report()
+
+    async def _close(self, *, timeout_s: float | None = None) -> None:
         self._note_close()
         if self._is_forked or not (self._is_open or self._is_closing):
             return
@@ -309,18 +364,19 @@ class Producer(BulkSending[SentKey, SentValue], TransactionalSending, ClosedWhen
         self._is_closing = True
         self._is_plain = False
         if self._identity.is_left_open:
-            log.warning(
-                "the producer was closed with an open transaction, which is aborted",
-                extra={"help": "commit the transaction before close()"},
-            )
+            self._report_open_transaction()
         try:
             with suppress(TimeoutError):
                 async with asyncio.timeout(timeout_s):
-                    await self._unfinished.flush()
-                    await self._sender.until_read()
+                    await self._wait_for_deliveries()
                     await self._abort_unfinished_transaction()
         finally:
             await self._end()
+
+    def _report_open_transaction(self) -> None:
+        if record_count := self._identity.finished_record_count + self._unfinished.count:
+            error = TransactionAborted("the producer was closed with an open transaction, which is aborted; commit it before close()")
+            self._failures.add_transaction(record_count, error)
 
     async def _abort_unfinished_transaction(self) -> None:
         """Otherwise `read_committed` consumers would have to wait for `transaction.timeout.ms`."""
@@ -343,14 +399,17 @@ class Producer(BulkSending[SentKey, SentValue], TransactionalSending, ClosedWhen
                 if self._telemetry is not None:
                     await self._telemetry.end()
             finally:
-                self._failure_log.write()
+                self._forget_exit()
+                if self._on_failure is not None:
+                    self._failures.report()
                 try:
                     await self._pool.__aexit__(None, None, None)
                 finally:
                     self._closed.set()
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
-        await self.close(timeout_s=close_timeout_s(error))
+        await self._close(timeout_s=close_timeout_s(error))
+        self._raise_after_close(error, is_certain=True)
 
     def _on_fork(self) -> None:
         self._is_forked = True
@@ -422,9 +481,10 @@ class Producer(BulkSending[SentKey, SentValue], TransactionalSending, ClosedWhen
     async def flush(self, *, timeout_s: float | None = None) -> None:
         """Send the buffered records without lingering, and wait until they are delivered or have failed.
 
-        It does not wait for records that are sent later, and does not raise for failed records: their deliveries have the error.
+        It does not wait for records that are sent later.
 
         Raises:
+            DeliveryFailed: records have failed, and the program has not retrieved their errors. The producer remains usable.
             OperationTimedOut: records are still pending after `timeout_s`. The producer keeps trying to deliver them.
 
         >>> delivery = producer.send("drinks", "tea")
@@ -432,10 +492,24 @@ class Producer(BulkSending[SentKey, SentValue], TransactionalSending, ClosedWhen
         >>> delivery.is_done
         True
         """
+        await self._flush(timeout_s, None)
+
+    async def _flush(self, timeout_s: float | None, since_serial: int | None) -> None:
+        """Also raise the failures after `since_serial` that the flush of another thread or task has raised. None stands for now."""
         if self._is_forked:
             raise Misuse(FORKED)
         if not self._is_open:
             return
+        if since_serial is None:
+            since_serial = self._failures.serial
+        await self._wait_for_deliveries(timeout_s)
+        if self._failures.may_raise(since_serial):
+            # Let callbacks and waiting tasks retrieve their errors.
+            await asyncio.sleep(0)
+            if (failure := self._failures.take(since_serial)) is not None:
+                raise failure
+
+    async def _wait_for_deliveries(self, timeout_s: float | None = None) -> None:
         try:
             async with asyncio.timeout(timeout_s):
                 await self._unfinished.flush()
@@ -445,8 +519,8 @@ class Producer(BulkSending[SentKey, SentValue], TransactionalSending, ClosedWhen
 
     async def _flush_and_log(self, timeout_s: float) -> None:
         """Flush, and log the failed records now, because the process is about to end."""
-        await self.flush(timeout_s=timeout_s)
-        self._failure_log.write()
+        await self._wait_for_deliveries(timeout_s)
+        self._failures.report()
 
     async def retention_warning(self, topic: str, *, size_bytes: int = 0) -> str | None:
         """Return a warning with the remedy if the topic's `retention.bytes` is about to delete a load of this size.
@@ -520,18 +594,25 @@ class Producer(BulkSending[SentKey, SentValue], TransactionalSending, ClosedWhen
     def _on_batch_failed(self, batch: PendingBatch) -> None:
         # The commit reports the failures of a transaction.
         if not batch.is_transactional:
-            self._failure_log.add_batch(batch)
+            self._failures.add_batch(batch)
 
     def _on_record_failed(self, topic: str, delivery: Delivery) -> None:
         if not self._identity.is_in_transaction:
-            self._failure_log.add_record(topic, delivery)
+            self._failures.add_record(topic, delivery)
+
+    def _call_on_failure(self, failure: DeliveryFailed) -> None:
+        assert self._on_failure is not None
+        try:
+            self._call_program(partial(self._on_failure, failure))
+        except Exception:  # from the application's code
+            log.exception("on_failure has raised an exception for this failure: %s", failure)
 
     def _on_sender_done(self, task: asyncio.Task[None]) -> None:
         if task.cancelled() and self._is_open:
             # `asyncio.run` cancels all remaining tasks when it ends.
             self._tasks.failure = ClientError("the event loop was shut down before the producer was closed")
             self._give_up(self._tasks.failure)
-            self._failure_log.write()
+            self._failures.report()
 
     def _on_topics(self) -> None:
         self._placement.on_topics()
@@ -567,3 +648,7 @@ class Producer(BulkSending[SentKey, SentValue], TransactionalSending, ClosedWhen
 def close_timeout_s(error: BaseException | None) -> float | None:
     """How long leaving the producer's block may take. An error should surface soon, but `sys.exit` is an ordinary way to end."""
     return None if error is None or isinstance(error, SystemExit) else CLEANUP_S
+
+
+def _is_successful_exit(error: BaseException) -> bool:
+    return isinstance(error, SystemExit) and not error.code

@@ -14,7 +14,7 @@ from odradek.client.arguments import as_offsets
 from odradek.client.consumer.core.group_membership import GroupMembership
 from odradek.client.consumer.core.offsets import OffsetAndMetadata
 from odradek.client.errors import ClientError, Fenced, TransactionAborted
-from odradek.client.producer.consumed_batch import ConsumedBatch, check_source
+from odradek.client.producer.consumed_batch import ConsumedBatch
 from odradek.client.producer.core.producer_calls import GroupOffsets
 from odradek.client.producer.placement import RecordPlacement
 from odradek.client.producer.transactions import AlreadyEnded, ProducerIdentity, TransactionBlock
@@ -34,7 +34,7 @@ class TransactionalSending(ABC):
     _placement: RecordPlacement
 
     @abstractmethod
-    async def flush(self) -> None:
+    async def _wait_for_deliveries(self) -> None:
         """Wait until every record that was sent before is delivered or has failed."""
 
     @abstractmethod
@@ -71,11 +71,10 @@ class TransactionalSending(ABC):
 
         If anything fails, the transaction is aborted and the consumer is rewound to the committed offsets. A rebalance or a retriable
         error is logged and not raised, because the next call reads the records again. The block must process all records, and must not
-        read from the consumer. The arguments are those of `Consumer.get_many`.
+        read from the consumer, which stops auto-committing. The arguments are those of `Consumer.get_many`.
 
         >>> from odradek.client import Consumer
-        >>> settings = {"group.id": "copy", "auto.offset.reset": "earliest", "enable.auto.commit": False}
-        >>> async with Consumer("127.0.0.1:9092", settings) as consumer:
+        >>> async with Consumer("127.0.0.1:9092", group_id="copy") as consumer:
         ...     await consumer.subscribe("orders")
         ...     async with producer.transaction_from(consumer) as records:
         ...         for record in records:
@@ -83,7 +82,7 @@ class TransactionalSending(ABC):
         >>> records.is_committed
         True
         """
-        check_source(is_auto_committing=consumer.is_auto_committing, group_id=consumer.membership.group_id)
+        consumer._leave_commits_to_transactions()
         await self._prepare_next()
         batch = ConsumedBatch(await consumer.get_many(count_max, timeout_s=timeout_s))
         has_begun = False
@@ -146,7 +145,7 @@ class TransactionalSending(ABC):
         True
         """
         self._check_open()
-        await self._identity.end(is_committed=True, prepare=self.flush)
+        await self._identity.end(is_committed=True, prepare=self._wait_for_deliveries)
 
     async def abort_transaction(self) -> None:
         """Abort the transaction. Its unsent records fail with `TransactionAborted`.
@@ -190,6 +189,11 @@ class TransactionalSending(ABC):
             if not isinstance(group, GroupMembership | str):
                 raise Misuse(f"the group must be `consumer.membership` or a group id, not {type(group).__name__}")
             member = GroupMembership(group) if isinstance(group, str) else group
+            if member.is_auto_committing:
+                raise Misuse(
+                    f"the consumer of {member.group_id} auto-commits, so it would skip the input of an aborted transaction: "
+                    "use transaction_from, or create it with enable_auto_commit=False"
+                )
             if member.group_id in by_group:
                 raise Misuse(f"the group {member.group_id} is listed twice")
             by_group[member.group_id] = GroupOffsets(member, as_offsets(offsets))

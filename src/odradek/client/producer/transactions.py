@@ -82,6 +82,8 @@ class ProducerIdentity:
         self._fenced: Fenced | None = None
         self._is_newer = False
         self._began_ms = 0
+        self._finished_count_at_begin = 0
+        self._is_end_called = False
         self._announced: set[TopicPartition] = set()
         self._announcing: asyncio.Task[None] | None = None
         self._has_written = False
@@ -153,8 +155,17 @@ class ProducerIdentity:
 
     @property
     def is_left_open(self) -> bool:
-        """Whether there is a transaction that this producer could end, and no call is ending it."""
-        return self.is_in_transaction and not self._ending and self._fenced is None
+        """Whether there is a transaction that the program has not tried to end."""
+        return self.is_in_transaction and not self._is_end_called
+
+    @property
+    def finished_record_count(self) -> int:
+        """How many records of the open transaction were written or have failed."""
+        return self._finished_count() - self._finished_count_at_begin
+
+    def _finished_count(self) -> int:
+        counters = self._accumulator.counters
+        return counters.records + counters.errors
 
     def check_may_send(self) -> None:
         """Raise Misuse if a transactional producer has no open transaction, and the error of a transaction that has failed."""
@@ -176,6 +187,8 @@ class ProducerIdentity:
         self._state = _State.OPEN
         self._block = block
         self._began_ms = monotonic_ms()
+        self._finished_count_at_begin = self._finished_count()
+        self._is_end_called = False
         self._accumulator.intake.is_transactional = True
 
     def fail(self, error: ClientError) -> None:
@@ -219,6 +232,7 @@ class ProducerIdentity:
         """Commit or abort. `prepare` flushes or drops the buffered records; it runs when no more can be sent."""
         if self._state is _State.READY:
             raise Misuse("no transaction is open")
+        self._is_end_called = True
         if is_committed:
             self.check_may_send()
         self._ending += 1

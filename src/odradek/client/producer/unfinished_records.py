@@ -35,6 +35,11 @@ class UnfinishedRecords:
         """The bytes that count against `buffer.memory`."""
         return self._accumulator.bytes_held + self._placement.bytes_waiting
 
+    @property
+    def count(self) -> int:
+        waiting_count = len(self._placement.waiting_deliveries())
+        return waiting_count + sum(batch.record_count for batch in self._accumulator.unfinished_batches())
+
     async def until_at_most(self, size: int, timeout_s: float) -> None:
         """Wait until at most `size` bytes are buffered.
 

@@ -8,12 +8,12 @@ from odradek.config.group.offset_reset import OffsetResetStrategy
 from odradek.config.setting import Setting
 from odradek.config.validators import NonEmptyText, OneOf, OneOfAnyCase
 
-ALLOW_AUTO_CREATE_TOPICS = boolean("allow.auto.create.topics", True, "Whether subscribing to a missing topic may create it.")
+ALLOW_AUTO_CREATE_TOPICS = boolean("allow.auto.create.topics", False, "Whether subscribing to a missing topic may create it.")
 AUTO_COMMIT_INTERVAL_MS = integer("auto.commit.interval.ms", 5_000, "How often offsets are auto-committed.", importance=LOW, minimum=0)
 AUTO_OFFSET_RESET = string(
     "auto.offset.reset",
-    "latest",
-    "Where to start reading when there is no committed offset.",
+    "earliest",
+    "Where to start reading when there is no committed offset. By default, a consumer without a group starts at the end.",
     validator=OffsetResetStrategy(is_none_allowed=True),
 )
 CHECK_CRCS = boolean("check.crcs", True, "Whether batch checksums are verified.", importance=LOW)
@@ -43,7 +43,7 @@ GROUP_REMOTE_ASSIGNOR = optional_string("group.remote.assignor", "The server-sid
 HEARTBEAT_INTERVAL_MS = integer("heartbeat.interval.ms", 3_000, "How often this member sends a heartbeat.", importance=HIGH)
 ISOLATION_LEVEL = string(
     "isolation.level",
-    "read_uncommitted",
+    "read_committed",
     "Whether records of open and aborted transactions are read.",
     validator=OneOf(("read_committed", "read_uncommitted")),
 )

@@ -10,6 +10,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.client.admin.admin import Admin
 from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.client.errors import BrokerError, ClientError
+from odradek.client.producer.failures import log_failure
 from odradek.client.producer.producer import Producer
 from odradek.connect.converters.json_text import json_bytes
 from odradek.connect.data.record import ConnectRecord
@@ -59,7 +60,7 @@ class Reporter:
             if topic not in self._created:
                 await self._create(topic, NewTopic(partitions, replicas))
             if self._producer is None:
-                self._producer = await Producer(settings=self._client_settings(settings.reporter_producer)).start()
+                self._producer = await Producer(settings=self._client_settings(settings.reporter_producer), on_failure=log_failure).start()
             for record in records:
                 origin = {
                     "offset": record.offset,

@@ -18,6 +18,7 @@ from odradek.client.admin.admin import Admin
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.errors import ClientError
 from odradek.client.history.core.divergence import LogDiverged
+from odradek.client.producer.failures import log_failure
 from odradek.client.producer.producer import Producer
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.core.configs import Written
@@ -51,7 +52,7 @@ class TopicStore:
             ]
             await compact_often(admin, [plan.name for kind, plan in self._topics.items() if kind is not Kind.CONFIG], log=log)
         self._shared = StateTopics(
-            Producer(settings=self._client.producer(WRITING)),
+            Producer(settings=self._client.producer(WRITING), on_failure=log_failure),
             Consumer(settings=self._client.consumer({**READING, "isolation.level": "read_committed"})),
             partitions,
             lambda record: self.state.replay(self._kinds[record.topic], record.offset, record.key, record.value),

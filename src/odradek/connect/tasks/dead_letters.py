@@ -11,6 +11,7 @@ from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.dead_letters.retention import create_dlq_topic
 from odradek.client.errors import ClientError
+from odradek.client.producer.failures import log_failure
 from odradek.client.producer.producer import Producer
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.core.connector_settings import LETTERS_TOPIC, SinkSettings
@@ -44,7 +45,7 @@ class DeadLetters:
         try:
             if self._producer is None:
                 await self._create_topic()
-                self._producer = await Producer(settings=self._client.producer({"acks": "all"})).start()
+                self._producer = await Producer(settings=self._client.producer({"acks": "all"}), on_failure=log_failure).start()
             timestamp_ms = record.timestamp_ms if record.timestamp_ms >= 0 else None
             await self._producer.send(self._topic, record.value, key=record.key, headers=headers, timestamp_ms=timestamp_ms)
         except ClientError as error:

@@ -16,6 +16,7 @@ from odradek.base.errors import Misuse
 from odradek.base.json_value import compact_json
 from odradek.client.errors import ClientError
 from odradek.client.producer.block_delivery import BlockDelivery
+from odradek.client.producer.failures import log_failure
 from odradek.client.producer.producer import Producer
 from odradek.connect.core.configs import TaskId
 from odradek.connect.core.connector_settings import SourceSettings
@@ -64,7 +65,7 @@ class ExactWriting:
         needed = {**NEEDED, **producer_defaults}
         needed["transaction.timeout.ms"] = str(min(round(self._interval_s * 1_000) + GRACE_MS, TRANSACTION_MS_MAX))
         own = {"transactional.id": transactional_id(plan.worker.group_id, plan.id), "enable.idempotence": "true"}
-        self.producer = Producer(settings=plan.client.producer(needed) | own)
+        self.producer = Producer(settings=plan.client.producer(needed) | own, on_failure=log_failure)
         self._offsets = SourceOffsets()
         self._read: dict[bytes, tuple[Fields, Fields]] = {}
         self._is_open = False

@@ -19,6 +19,7 @@ from odradek.base.errors import Misuse
 from odradek.client.errors import ClientError
 from odradek.client.producer.block_delivery import BlockDelivery
 from odradek.client.producer.delivery import Delivery
+from odradek.client.producer.failures import log_failure
 from odradek.client.producer.producer import BufferFull, Producer
 from odradek.connect.core.acknowledged import Acknowledged
 from odradek.connect.core.error_handling import Failure, Stage
@@ -187,7 +188,7 @@ class RepeatingWriting:
         self._errors = errors
         self.can_write_together = not errors.is_tolerant
         self._host = host
-        self.producer = Producer(settings=plan.client.producer({**NEEDED, **producer_defaults}))
+        self.producer = Producer(settings=plan.client.producer({**NEEDED, **producer_defaults}), on_failure=log_failure)
         self._acknowledged = Acknowledged()
         self._failed: list[Delivery] = []
         self._blocks: deque[BlockDelivery] = deque()

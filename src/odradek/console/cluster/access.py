@@ -16,6 +16,7 @@ import httpx
 from odradek.client import Admin, AdminClient, Producer
 from odradek.client.connection.core.address import Address
 from odradek.client.errors import AuthenticationFailed
+from odradek.client.producer.failures import log_failure
 from odradek.console.cluster.counters import Counters
 from odradek.console.cluster.job import Job
 from odradek.console.cluster.monitor import Monitor
@@ -118,7 +119,9 @@ class Access:
         """A new producer, which the caller starts and closes."""
         limits = {"max.block.ms": 5_000, "request.timeout.ms": 10_000, "delivery.timeout.ms": 20_000, "max.request.size": record_bytes_max}
         codec = {} if compression is None else {"compression.type": compression}
-        return Producer(self.cluster.bootstrap, {"client.id": CLIENT_ID, **limits, **codec}, connector=self._connect)
+        return Producer(
+            self.cluster.bootstrap, {"client.id": CLIENT_ID, **limits, **codec}, connector=self._connect, on_failure=log_failure
+        )
 
     async def verdict(self, sample: Sample) -> Verdict:
         """What `odradek status` would show this user."""

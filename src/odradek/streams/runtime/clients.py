@@ -11,6 +11,7 @@ from uuid import UUID
 
 from odradek.client import Admin, Connector, Consumer, PartitionAssignor, Producer, TokenSource, TopicPartition
 from odradek.client.connection.connector import connector_for
+from odradek.client.producer.failures import log_failure
 from odradek.config.client.load import load_client_settings
 from odradek.config.client.producer_settings import PRODUCER_SETTINGS
 from odradek.streams.assignment.high_availability import Placement
@@ -120,7 +121,9 @@ class Clients:
         connector = given.connector
         if lease is not None:
             connector = lease.restrict(connector or connector_for(load_client_settings(PRODUCER_SETTINGS, settings), given.token))
-        return Producer(None, settings, connector=connector, token=given.token, rng=given.new_rng(), time_ns=given.time_ns)
+        return Producer(
+            None, settings, connector=connector, token=given.token, rng=given.new_rng(), time_ns=given.time_ns, on_failure=log_failure
+        )
 
     def plain_producer(self) -> Producer:
         """Writes a single record outside the worker's transactions."""

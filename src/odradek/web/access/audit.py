@@ -11,6 +11,7 @@ from typing import Final, final
 
 from odradek.base.errors import OdradekError, StartRefused
 from odradek.client import Producer
+from odradek.client.producer.failures import log_failure
 from odradek.config.client.security_settings import SECURITY_SETTINGS
 from odradek.net.audit_log import PAUSE_S, AuditLog, append, shortened
 from odradek.security.audit import NOTABLE_MAX
@@ -69,7 +70,7 @@ async def writing_audit(service: str, file: str, topic: str, client: Mapping[str
 
     async with AsyncExitStack() as stack:
         if topic:
-            producer = await Producer(settings=connection_settings(client) | _DELIVERY).start()
+            producer = await Producer(settings=connection_settings(client) | _DELIVERY, on_failure=log_failure).start()
             stack.push_async_callback(producer.close)
         lines = AuditLog({"service": service}, file, topic, publish, lambda: time.time_ns() // 1_000_000)
         stack.push_async_callback(lines.flush)

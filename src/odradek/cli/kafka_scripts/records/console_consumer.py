@@ -31,7 +31,7 @@ OPTIONS: Final = OptionTable("""
 --partition N  only this partition of the topic
 --offset OFFSET  where to start: an offset, earliest or latest
 --group ID  join this consumer group and commit offsets
---isolation-level LEVEL  read_uncommitted (default) or read_committed
+--isolation-level LEVEL  read_committed (default) or read_uncommitted
 --command-config FILE  consumer settings
 --command-property NAME=VALUE  a consumer setting; can be repeated
 

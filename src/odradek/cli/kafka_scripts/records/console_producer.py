@@ -100,6 +100,7 @@ def producer_settings(options: Options) -> dict[str, str]:
 
 async def _produce(options: Options, bootstrap: str, settings: Mapping[str, str], reader: LineReader) -> int:
     from odradek.client.producer.delivery import Delivery
+    from odradek.client.producer.failures import log_failure
     from odradek.client.producer.producer import BufferFull, Producer
     from odradek.config.client.producer_settings import PRODUCER_SETTINGS
 
@@ -116,7 +117,9 @@ async def _produce(options: Options, bootstrap: str, settings: Mapping[str, str]
         under_way = [one for one in under_way if not one.is_done]
 
     ours = {name: value for name, value in settings.items() if name not in ("key.serializer", "value.serializer")}
-    async with Producer(bootstrap, {"client.id": "console-producer", **known_settings(ours, PRODUCER_SETTINGS)}) as producer:
+    async with Producer(
+        bootstrap, {"client.id": "console-producer", **known_settings(ours, PRODUCER_SETTINGS)}, on_failure=log_failure
+    ) as producer:
         if sys.stdin.isatty():
             print("type one record per line; Ctrl-D to finish", file=sys.stderr)
         lines = iter(sys.stdin.buffer.readline, b"")

@@ -239,6 +239,7 @@ class _Test:
         self._errors: list[Exception] = []
 
     async def run(self) -> int:
+        from odradek.client.producer.failures import log_failure
         from odradek.client.producer.producer import Producer
         from odradek.config.client.producer_settings import PRODUCER_SETTINGS
 
@@ -246,7 +247,7 @@ class _Test:
             print(
                 f"Warmup first {self._warmup_count} records. Steady state results will print after the complete test summary.", flush=True
             )
-        async with Producer(None, known_settings(self._settings, PRODUCER_SETTINGS)) as producer:
+        async with Producer(None, known_settings(self._settings, PRODUCER_SETTINGS), on_failure=log_failure) as producer:
             figures = await self._send_all(producer)
             statistics = producer.statistics()
         for one in figures:

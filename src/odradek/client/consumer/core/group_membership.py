@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import field
 from typing import final
 
 from odradek.base.quick_dataclass import dataclass
@@ -21,6 +22,8 @@ class GroupMembership:
     member_id: str = ""
     instance_id: str | None = None
     is_lost: bool = False
+    # Set only in what `Consumer.membership` returns, so that a transaction can reject such a consumer.
+    is_auto_committing: bool = field(default=False, compare=False, repr=False)
 
 
 def log_fields(member: GroupMembership) -> dict[str, object]:

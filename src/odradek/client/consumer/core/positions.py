@@ -17,6 +17,7 @@ from typing import Final, Protocol, final
 from odradek.base.identifiers import ZERO_UUID, TopicPartition, Uuid
 from odradek.client.consumer.core.fetched_part import FetchedPart
 from odradek.client.consumer.core.offsets import FINISHED_OFFSETS_PREFIX, OffsetAndMetadata
+from odradek.client.consumer.core.skipped_records import SkippedRecords
 from odradek.client.history.core.position import LogPosition
 
 # One part is delivered while the next one is fetched.
@@ -79,6 +80,7 @@ class PartitionState:
         "reset_to",
         "resumed_from",
         "served_turn",
+        "skipped",
         "skipped_count",
         "source_id",
         "start_offset",
@@ -109,6 +111,8 @@ class PartitionState:
         self.checked_epoch = NO_EPOCH
         # The offsets that were deleted before they were read.
         self.skipped_count = self.truncated_count = 0
+        # The note about them for the group's commits, which includes what earlier owners of the partition have skipped.
+        self.skipped: SkippedRecords | None = None
         # With `Consumer.track_history`: the history of what was fetched, and the `FetchSource` that is known to have it.
         self.history: LogPosition | None = None
         self.checked_source: object = None

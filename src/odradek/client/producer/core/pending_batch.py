@@ -15,6 +15,7 @@ from mypy_extensions import i64, u8
 from odradek.base.errors import Misuse
 from odradek.base.identifiers import NO_PRODUCER_ID, NO_TIMESTAMP, TopicPartition
 from odradek.client.errors import ClientError
+from odradek.client.producer.core.failure_tally import FailureTally
 from odradek.client.producer.core.line_block import LineBlock
 from odradek.client.producer.core.record_parts import NO_HEADERS, encode_headers, part_size, write_part, write_zigzag, zigzag_size
 from odradek.records.builder import NO_PRODUCER_EPOCH, NO_SEQUENCE, batch_of_pieces
@@ -62,6 +63,7 @@ class PendingBatch:
         "record_count",
         "retry_at_ms",
         "size",
+        "tally",
     )
 
     def __init__(self, partition: TopicPartition, now_ms: int) -> None:
@@ -91,6 +93,8 @@ class PendingBatch:
         self.last_error: ClientError | None = None
         # How many of its records the application knows to have failed.
         self.errors_retrieved = 0
+        # Counts the other records of a failed batch.
+        self.tally: FailureTally | None = None
         self.parts: tuple[PendingBatch, ...] = ()
         self.listeners: list[Callable[[], object]] = []
 
@@ -176,10 +180,17 @@ class PendingBatch:
     def retrieve_error(self) -> ClientError | None:
         """Return `error`, and count it as retrieved for all records of the batch."""
         if self.error is not None:
-            self.errors_retrieved = self.record_count
+            self.count_retrieved(self.record_count)
             for part in self.parts:
                 part.retrieve_error()
         return self.error
+
+    def count_retrieved(self, count: int) -> None:
+        """The application has learned that this many more records have failed."""
+        new_count = min(count, self.record_count - self.errors_retrieved)
+        self.errors_retrieved += new_count
+        if self.tally is not None:
+            self.tally.count -= new_count
 
     def _close_piece(self) -> None:
         self._pieces.append(self._body.getvalue())

@@ -21,6 +21,7 @@ from odradek.changes.catalog import Catalog, CatalogProgress, CatalogSource, Cat
 from odradek.changes.source_state import MARKS_MAX, Mark, SourceState
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.client.errors import ClientError
+from odradek.client.producer.failures import log_failure
 from odradek.client.producer.producer import Producer
 from odradek.connect.cdc.common.capture import Capture, LogPosition
 from odradek.connect.data.record import ConnectRecord
@@ -100,7 +101,7 @@ class Progress:
         self.published, previous = published, published.progress
         if previous is not None and previous.complete_ms is not None and not self._capture.starts_with_snapshot:
             self.state.on_delivered(previous.position, previous.complete_ms, previous.timeline)
-        self._producer = Producer(settings=self._plan.client.producer({}) | _WRITING)
+        self._producer = Producer(settings=self._plan.client.producer({}) | _WRITING, on_failure=log_failure)
         async with self._publishing:
             await self._producer.start()
         await self.publish()

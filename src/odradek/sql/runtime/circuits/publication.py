@@ -17,6 +17,7 @@ from odradek.base.backoff import Backoff, RestartDelays
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import Misuse, OdradekError, SettingError
 from odradek.client import BrokerError, ClientError, Producer, TopicPartition
+from odradek.client.producer.failures import log_failure
 from odradek.sql.engines.views.topology import DEFAULT_SETTINGS
 from odradek.sql.language.catalog.databases import DatabaseSource
 from odradek.sql.runtime.circuits.checkpoint_turns import CheckpointTurns
@@ -272,7 +273,7 @@ class Publication:
         if not self._settings:
             self._settings.update(producer_settings(self._services, self._properties))
             self._settings.update({"transactional.id": self.group, "client.id": f"{self.group}-producer"})
-        producer = Producer(None, self._settings)
+        producer = Producer(None, self._settings, on_failure=log_failure)
         try:
             await producer.start()
             self._publisher = Publisher(self._parts, self._wake)

@@ -19,6 +19,7 @@ from odradek.client.connection.core.lookups import RecentLeaders
 from odradek.client.connection.requester import Deadline
 from odradek.client.consumer.core.fetch_calls import IsolationLevel
 from odradek.client.history.core.divergence import LogDiverged
+from odradek.client.producer.failures import log_failure
 from odradek.serde.registered_schema import Refusal
 from odradek.serde.registry_client import RegistryClient, registry_path
 from odradek.services.core.completeness import Cause
@@ -81,7 +82,7 @@ class Cluster:
         """A producer for statements, which a user waits for. It omits the unlimited timeouts that suit persistent queries."""
         given = StreamsSettings("sql", self.settings.streams | {"processing.guarantee": "at_least_once"}).producer(self._client_id, "")
         kept = {name: value for name, value in given.items() if name not in ("delivery.timeout.ms", "max.block.ms")}
-        return Producer(None, kept | {"linger.ms": 0} | (extra or {}))
+        return Producer(None, kept | {"linger.ms": 0} | (extra or {}), on_failure=log_failure)
 
     def new_consumer(self, settings: SqlSettings | None = None, extra: dict[str, object] | None = None) -> Consumer:
         """A consumer without a group, which starts at the first record."""
