@@ -6,6 +6,7 @@ from collections import Counter
 import pytest
 
 from odradek.client import Retry, RetryAfter, blocking
+from odradek.client.processing.core.outage import FAILED_RECORDS_TO_PAUSE
 from odradek.testing import Kafka
 from tests.client.share.queue_scenarios import BROKER_SETTINGS, Queue
 
@@ -18,17 +19,17 @@ def kafka():
         yield started
 
 
-def process(kind, queue, handle, retry):
+def process(kind, queue, handle, retry, **options):
     """`handle` takes the consumer and the record."""
     if kind == "blocking":
         with blocking.ShareConsumer(queue.bootstrap, queue.settings) as consumer:
             consumer.subscribe(queue.name)
-            consumer.process(lambda record: handle(consumer, record), retry=retry)
+            consumer.process(lambda record: handle(consumer, record), retry=retry, **options)
         return
 
     async def run():
         consumer = await queue.consumer()
-        await consumer.process(lambda record: handle(consumer, record), retry=retry)
+        await consumer.process(lambda record: handle(consumer, record), retry=retry, **options)
         await consumer.close()
 
     asyncio.run(run())
@@ -47,7 +48,7 @@ def test_record_is_retried_within_one_delivery_and_then_rejected(kafka, kind):
             raise ConnectionError
         consumer.stop()
 
-    process(kind, queue, handle, Retry(attempts=3, backoff_s=0.001, final=KeyError))
+    process(kind, queue, handle, Retry(attempts=3, backoff_s=0.001, final=KeyError), pause_on_outage=False)
     assert attempts == {(b"0", 1): 1, (b"1", 1): 3, (b"2", 1): 2}
     assert asyncio.run(queue.rest()) == []
 
@@ -79,3 +80,23 @@ def test_retry_after_repeats_the_call_without_using_an_attempt(kafka, kind, retr
 
     process(kind, queue, handle, retry)
     assert (deliveries, asyncio.run(queue.rest())) == ([1, 1, 1], [])
+
+
+@KINDS
+@pytest.mark.parametrize("concurrency", [1, 4])
+def test_outage_pauses_the_handlers_until_a_probe_succeeds(kafka, kind, concurrency):
+    queue, failed, done = Queue(kafka.bootstrap, f"outage-{kind}-{concurrency}"), Counter(), set()
+    asyncio.run(queue.fill(100, {"share.redelivery.backoff.ms": "0"}))
+
+    def handle(consumer, record):
+        # Only a probe calls a handler for the same delivery again.
+        if not done and not failed[record.offset, record.delivery_count]:
+            failed[record.offset, record.delivery_count] += 1
+            raise ConnectionRefusedError
+        done.add(record.offset)
+        if len(done) == 100:
+            consumer.stop()
+
+    process(kind, queue, handle, None, concurrency=concurrency)
+    assert len({offset for offset, _ in failed}) <= FAILED_RECORDS_TO_PAUSE + concurrency + 1
+    assert asyncio.run(queue.rest()) == []

@@ -23,15 +23,15 @@ from odradek.client.keywords import (
     SaslMechanism,
     SecurityProtocol,
 )
-from odradek.client.processing.core.options import check_finished
+from odradek.client.processing.core.options import OUTAGE_LIMIT_S, check_finished
 from odradek.client.processing.core.retry import Retry
-from odradek.client.processing.errors import RetryAfter
 from odradek.client.processing.returned_work import wait_for_returned
 from odradek.client.record_types import KeyOrBytes, ValueOrBytes
 from odradek.client.serialization import Deserializer, RecordDeserializer
 from odradek.client.share import consumer as asynchronous
-from odradek.client.share import handlers
+from odradek.client.share.core.calls import Call
 from odradek.client.share.core.locks import AcknowledgeType
+from odradek.client.share.handlers import Processing
 from odradek.client.share.record import ShareRecord, mark_seen
 from odradek.config.client.load import Given
 
@@ -123,62 +123,70 @@ class ShareConsumer(Generic[KeyOrBytes, ValueOrBytes]):
         self._run(partial(self._consumer.subscribe, topics))
 
     def process(
-        self, handler: Callable[[ShareRecord[KeyOrBytes, ValueOrBytes]], object], *, concurrency: int = 1, retry: Retry | None = None
+        self,
+        handler: Callable[[ShareRecord[KeyOrBytes, ValueOrBytes]], object],
+        *,
+        concurrency: int = 1,
+        retry: Retry | None = None,
+        pause_on_outage: bool = True,
+        outage_limit_s: float | None = OUTAGE_LIMIT_S,
     ) -> None:
         """Call `handler` for each record until `stop` is called. A record is accepted if it returns, and released if it raises.
 
         With a concurrency of 1 the handler runs in the calling thread, and Ctrl-C interrupts it and releases its record. Otherwise
         handlers run in a thread pool, and Ctrl-C waits for those that are running.
-        With `retry`, a record is rejected after its last attempt.
+        With `retry`, a record is rejected after its last attempt. During an outage of their service, the handlers pause.
 
         >>> consumer.process(lambda record: consumer.stop())
         """
-        handlers.check_arguments(handler, concurrency, retry)
+        processing = Processing(
+            handler,
+            self._consumer._pool.rng,
+            concurrency=concurrency,
+            retry=retry,
+            pause_on_outage=pause_on_outage,
+            outage_limit_s=outage_limit_s,
+        )
         if inspect.iscoroutinefunction(handler):
             raise Misuse("the blocking ShareConsumer needs a plain function; use odradek.client.ShareConsumer for a coroutine")
         thread = self._open_thread()
-        # The event loop adds the records, so that none is overlooked if Ctrl-C interrupts this thread while it receives them.
-        unfinished: set[ShareRecord] = set()
 
-        async def take() -> list[ShareRecord[KeyOrBytes, ValueOrBytes]]:
-            records = await self._consumer._take_work(lambda: concurrency - len(unfinished))
-            unfinished.update(records)
-            return records
-
-        def take_records() -> list[ShareRecord[KeyOrBytes, ValueOrBytes]]:
+        # `processing` has each call from its start, so that none is overlooked if Ctrl-C interrupts this thread while it receives them.
+        def take() -> list[Call]:
             try:
-                return self._run(take)
+                return self._run(partial(self._consumer._next_calls, processing))
             except ConsumerClosed:
                 return []
 
-        def handle(record: ShareRecord) -> None:
-            acknowledge_type = self._call_handler(handler, record, retry)
+        def handle(call: Call) -> None:
+            mark_seen([call.record])
+            try:
+                returned = wait_for_returned(handler(call.record))
+            except Exception as error:  # from the application's code
+                failure = processing.failure_of(call, error)
+                with thread.lock:
+                    outcome = self._consumer._fail(processing, call, failure)
+                processing.report(call, error, outcome)
+                return
+            check_finished(returned)
             with thread.lock:
-                self._consumer._finish(record, acknowledge_type)
-                unfinished.discard(record)
-
-        def end() -> None:
-            for record in unfinished:
-                self._consumer._finish(record, AcknowledgeType.RELEASE)
-            self._consumer._end_processing()
+                self._consumer._succeed(processing, call)
 
         try:
             if concurrency > 1:
-                self._process_in_threads(take_records, handle, concurrency)
+                self._process_in_threads(take, handle, concurrency)
             while self._is_processing:
-                for record in take_records():
-                    handle(record)
+                for call in take():
+                    handle(call)
         finally:
             self._is_stopping = False
-            thread.post(end)
+            thread.post(partial(self._consumer._end_processing, processing))
 
     @property
     def _is_processing(self) -> bool:
         return not self._is_stopping and self._consumer._closing is None
 
-    def _process_in_threads(
-        self, take: Callable[[], list[ShareRecord]], handle: Callable[[ShareRecord[KeyOrBytes, ValueOrBytes]], None], concurrency: int
-    ) -> None:
+    def _process_in_threads(self, take: Callable[[], list[Call]], handle: Callable[[Call], None], concurrency: int) -> None:
         running: set[Future[None]] = set()
         with ThreadPoolExecutor(concurrency, thread_name_prefix="odradek handler") as pool:
             try:
@@ -188,41 +196,14 @@ class ShareConsumer(Generic[KeyOrBytes, ValueOrBytes]):
                         future.result()
                     if len(running) >= concurrency:
                         continue
-                    for record in take():
-                        future = pool.submit(handle, record)
+                    for call in take():
+                        future = pool.submit(handle, call)
                         future.add_done_callback(lambda finished: self.stop() if finished.exception() else None)
                         running.add(future)
             finally:
-                # The pool waits for its handlers, which must not start further retries after Ctrl-C or an error.
                 self.stop()
         for future in running:
             future.result()
-
-    def _call_handler(
-        self, handler: Callable[[ShareRecord[KeyOrBytes, ValueOrBytes]], object], record: ShareRecord, retry: Retry | None
-    ) -> AcknowledgeType:
-        mark_seen([record])
-        failed_attempts = 0
-        while True:
-            try:
-                returned = wait_for_returned(handler(record))
-            except Exception as error:  # from the application's code
-                if not isinstance(error, RetryAfter):
-                    failed_attempts += 1
-                outcome = handlers.after_failure(record, error, failed_attempts, retry, self._consumer._pool.rng)
-            else:
-                check_finished(returned)
-                return AcknowledgeType.ACCEPT
-            if isinstance(outcome, AcknowledgeType):
-                return outcome
-            if not self._wait_for_retry(record, outcome):
-                return AcknowledgeType.RELEASE
-
-    def _wait_for_retry(self, record: ShareRecord, delay_s: float) -> bool:
-        try:
-            return self._run(partial(self._consumer._wait_for_retry, record, delay_s))
-        except ConsumerClosed:
-            return False
 
     def stop(self) -> None:
         """Make `process` return once the running handlers have finished. Any thread or a signal handler may call this.

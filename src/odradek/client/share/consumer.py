@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
+import time
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from types import TracebackType
@@ -36,17 +37,17 @@ from odradek.client.keywords import (
     SecurityProtocol,
     client_settings,
 )
-from odradek.client.processing.core.options import check_finished
+from odradek.client.processing.core.options import OUTAGE_LIMIT_S, check_finished
 from odradek.client.processing.core.retry import Retry
-from odradek.client.processing.errors import RetryAfter
 from odradek.client.processing.returned_work import await_returned
 from odradek.client.record_types import KeyOrBytes, ValueOrBytes
 from odradek.client.runtime.abandonment import ClosedWhenAbandoned
 from odradek.client.runtime.client_tasks import ClientTasks
-from odradek.client.runtime.signals import Signal, first_of
+from odradek.client.runtime.signals import first_of
 from odradek.client.serialization import Deserializer, RecordDeserializer, UnreadableRecord
-from odradek.client.share import handlers
+from odradek.client.share.core.calls import Call, Failure
 from odradek.client.share.core.locks import NEVER, AcknowledgeType, Locks, SharePartition
+from odradek.client.share.handlers import Processing
 from odradek.client.share.inbox import Inbox
 from odradek.client.share.member import ShareMember
 from odradek.client.share.record import AcknowledgementFailed, ShareRecord, mark_seen
@@ -137,9 +138,8 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
         self._sessions: dict[int, ShareSession] = {}
         self._session_by_locks: dict[Locks, ShareSession] = {}
         self._session_tasks: list[asyncio.Task[None]] = []
-        self._is_started = self._is_stopping = False
-        # Ends the waits for retries.
-        self._stop_signal = Signal()
+        self._is_started = self._is_stopping = self._is_rescheduled = False
+        self._clock: Callable[[], float] = time.monotonic
         self._closing: asyncio.Task[None] | None = None
 
     # Starting and closing
@@ -155,6 +155,7 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
         await self._pool.__aenter__()
         await self._session_pool.__aenter__()
         self._tasks.begin(self._leaders.run(), "topics")
+        self._clock = asyncio.get_running_loop().time
         self._is_started = True
         self._expect_close()
         return self
@@ -169,7 +170,6 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
         self._note_close()
         if self._is_started:
             self._closing = self._closing or asyncio.create_task(self._shut_down(timeout_s), name="close share consumer")
-            self._stop_signal.set()
             self._inbox.changed.set()
             await asyncio.shield(self._closing)
 
@@ -213,7 +213,13 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
     # Handlers
 
     async def process(
-        self, handler: Callable[[ShareRecord[KeyOrBytes, ValueOrBytes]], object], *, concurrency: int = 1, retry: Retry | None = None
+        self,
+        handler: Callable[[ShareRecord[KeyOrBytes, ValueOrBytes]], object],
+        *,
+        concurrency: int = 1,
+        retry: Retry | None = None,
+        pause_on_outage: bool = True,
+        outage_limit_s: float | None = OUTAGE_LIMIT_S,
     ) -> None:
         """Call `handler` for each record, in up to `concurrency` tasks, until `stop` is called.
 
@@ -222,25 +228,21 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
         and releases their records.
 
         With `retry`, a failed record keeps its lock and its slot while it waits for the next attempt, and is rejected after the last one.
+        With `pause_on_outage`, failures use no deliveries or attempts while no call succeeds, for up to `outage_limit_s`.
 
         >>> async def pack(record):
         ...     consumer.stop()
         >>> await consumer.process(pack)
         """
-        handlers.check_arguments(handler, concurrency, retry)
-        running: dict[asyncio.Task[None], ShareRecord] = {}
+        processing = Processing(
+            handler, self._pool.rng, concurrency=concurrency, retry=retry, pause_on_outage=pause_on_outage, outage_limit_s=outage_limit_s
+        )
+        running: dict[asyncio.Task[None], Call] = {}
         errors: list[BaseException] = []
-        # A task leaves `running` one pass of the event loop after its handler has finished. A session can already fetch in that pass.
-        finished: set[asyncio.Task[None] | None] = set()
-
-        async def handle(record: ShareRecord) -> None:
-            await self._handle(handler, record, retry)
-            finished.add(asyncio.current_task())
 
         def on_done(task: asyncio.Task[None]) -> None:
-            finished.discard(task)
             # This also covers a task that was cancelled before it started.
-            self._finish(running.pop(task), AcknowledgeType.RELEASE)
+            self._abandon(processing, running.pop(task))
             if not task.cancelled() and (error := task.exception()) is not None:
                 errors.append(error)
                 self.stop()
@@ -251,9 +253,9 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
                     if len(running) >= concurrency:
                         await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
                         continue
-                    for record in await self._take_work(lambda: concurrency - len(running) + len(finished)):
-                        task = asyncio.create_task(handle(record), name="share record handler")
-                        running[task] = record
+                    for call in await self._next_calls(processing):
+                        task = asyncio.create_task(self._handle(handler, processing, call), name="share record handler")
+                        running[task] = call
                         task.add_done_callback(on_done)
             except Exception as error:  # raised below, after the running handlers have finished
                 errors.append(error)
@@ -264,43 +266,50 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
                 task.cancel()
             if running:
                 await asyncio.wait(running)
-            self._end_processing()
+            self._end_processing(processing)
         if errors:
             raise errors[0]
 
-    async def _handle(
-        self, handler: Callable[[ShareRecord[KeyOrBytes, ValueOrBytes]], object], record: ShareRecord, retry: Retry | None
-    ) -> None:
-        """A record that this does not acknowledge is released when the task ends."""
-        mark_seen([record])
-        failed_attempts = 0
-        while True:
-            try:
-                returned = handler(record)
-                if returned is not None:
-                    returned = await await_returned(returned)
-                break
-            except Exception as error:  # from the application's code
-                if not isinstance(error, RetryAfter):
-                    failed_attempts += 1
-                outcome = handlers.after_failure(record, error, failed_attempts, retry, self._pool.rng)
-            if isinstance(outcome, AcknowledgeType):
-                self._finish(record, outcome)
-                return
-            if not await self._wait_for_retry(record, outcome):
-                return
+    async def _handle(self, handler: Callable[[ShareRecord[KeyOrBytes, ValueOrBytes]], object], processing: Processing, call: Call) -> None:
+        """A call that this gives no outcome is abandoned when the task ends."""
+        mark_seen([call.record])
+        try:
+            returned = handler(call.record)
+            if returned is not None:
+                returned = await await_returned(returned)
+        except Exception as error:  # from the application's code
+            processing.report(call, error, self._fail(processing, call, processing.failure_of(call, error)))
+            return
         check_finished(returned)
         task = asyncio.current_task()
         # A handler that suppresses its cancellation has not necessarily finished its work.
         if task is not None and not task.cancelling():
-            self._finish(record, AcknowledgeType.ACCEPT)
+            self._succeed(processing, call)
 
-    async def _wait_for_retry(self, record: ShareRecord, delay_s: float) -> bool:
-        """Return False if the record should not be retried here after all."""
-        await first_of([self._stop_signal], delay_s)
-        lock = record._lock
-        is_held = lock is not None and not lock.is_acknowledged and not lock.is_lost
-        return is_held and not self._stop_signal.is_set and self._closing is None
+    def _succeed(self, processing: Processing, call: Call) -> None:
+        if processing.calls.held:
+            self._reschedule()
+        processing.calls.succeed(call)
+        self._finish(call.record, AcknowledgeType.ACCEPT)
+
+    def _fail(self, processing: Processing, call: Call, failure: Failure) -> AcknowledgeType | float:
+        outcome = processing.calls.fail(call, failure, self._clock())
+        if isinstance(outcome, AcknowledgeType):
+            self._finish(call.record, outcome)
+        self._reschedule()
+        return outcome
+
+    def _abandon(self, processing: Processing, call: Call) -> None:
+        """Release the record of a call that has ended without an outcome."""
+        if call in processing.calls.running:
+            processing.calls.abandon(call)
+            self._finish(call.record, AcknowledgeType.RELEASE)
+            self._reschedule()
+
+    def _reschedule(self) -> None:
+        """End the wait in `_next_calls`, because held records may be due at another time."""
+        self._is_rescheduled = True
+        self._inbox.changed.set()
 
     def stop(self) -> None:
         """Make `process` return once the running handlers have finished. A handler or a signal handler of the loop may call this.
@@ -308,18 +317,23 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
         >>> consumer.stop()
         """
         self._is_stopping = True
-        self._stop_signal.set()
         self._inbox.changed.set()
 
-    async def _take_work(self, free_count: Callable[[], int]) -> list[ShareRecord[KeyOrBytes, ValueOrBytes]]:
-        """Wait for records whose locks are renewed without a time limit. The result is empty if `process` must check its state.
+    async def _next_calls(self, processing: Processing) -> list[Call]:
+        """Wait for held records that are due, or for new ones. The result is empty if `process` must check its state.
 
         The free handlers are counted when a fetch is sent. With an earlier count, one short response, such as a redelivery, would split
         all later fetches into two smaller ones.
         """
+        calls, now_s = processing.calls, self._clock()
+        self._is_rescheduled = False
+        processing.outage_log.check(now_s)
+        if not self._is_stopping and (due := calls.start_due(now_s)):
+            return due
         count_max = self._settings[setting.MAX_POLL_RECORDS]
+        timeout_s = calls.deadline_s(now_s) - now_s
         try:
-            return await self._poll(lambda: min(free_count(), count_max), None, is_for_handlers=True)
+            return calls.add(await self._poll(lambda: min(calls.wanted_count(), count_max), timeout_s, is_for_handlers=True))
         except UnreadableRecord as error:
             log.warning("record cannot be deserialized; it is released", extra={"reason": str(error)})
         except ConsumerClosed:
@@ -331,9 +345,10 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
         if record._lock is not None and not record._lock.is_acknowledged and self._closing is None:
             self.acknowledge(record, acknowledge_type)
 
-    def _end_processing(self) -> None:
+    def _end_processing(self, processing: Processing) -> None:
+        for record in (*processing.calls.held.values(), *(call.record for call in processing.calls.running)):
+            self._finish(record, AcknowledgeType.RELEASE)
         self._is_stopping = False
-        self._stop_signal.clear()
         self._inbox.unmet_count = 0
         self._inbox.renew_until_s = asyncio.get_running_loop().time() + self._settings[MAX_POLL_INTERVAL_MS] / 1_000
 
@@ -370,7 +385,7 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
         deadline_s = NEVER if timeout_s is None else clock() + timeout_s
         # Let renewals and heartbeats run even if records are always buffered.
         await asyncio.sleep(0)
-        while not (is_for_handlers and self._is_stopping):
+        while not (is_for_handlers and (self._is_stopping or self._is_rescheduled)):
             self._check_open()
             if inbox.error is not None:
                 error, inbox.error = inbox.error, None
@@ -383,13 +398,13 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
             if records:
                 return records
             if now_s >= deadline_s:
-                is_short = timeout_s is not None and timeout_s * 1_000 < self._settings[setting.FETCH_MAX_WAIT_MS]
+                is_short = not is_for_handlers and timeout_s is not None and timeout_s * 1_000 < self._settings[setting.FETCH_MAX_WAIT_MS]
                 inbox.unmet_count = count() if is_short else 0
                 break
             inbox.polls.append(count)
             try:
-                while not (inbox.records or inbox.error or self._closing or self._tasks.failure or clock() >= deadline_s):
-                    if is_for_handlers and self._is_stopping:
+                while not ((inbox.records and count()) or inbox.error or self._closing or self._tasks.failure or clock() >= deadline_s):
+                    if is_for_handlers and (self._is_stopping or self._is_rescheduled):
                         break
                     inbox.changed.clear()
                     await first_of([inbox.changed], min(deadline_s - clock(), IDLE_S_MAX))

@@ -1,4 +1,4 @@
-"""What the asyncio and the blocking `ShareConsumer.process` do when a handler fails."""
+"""What the asyncio and the blocking `ShareConsumer.process` do with their arguments, and when a handler fails."""
 
 from __future__ import annotations
 
@@ -6,37 +6,67 @@ import logging
 import random
 
 from odradek.base.errors import Misuse
-from odradek.client.processing.core.options import check_handler
-from odradek.client.processing.core.retry import Retry, check_retry
+from odradek.client.processing.core.options import ProcessOptions, check_handler
+from odradek.client.processing.core.retry import Retry
 from odradek.client.processing.errors import requested_wait_s
+from odradek.client.processing.failure_log import OutageLog
+from odradek.client.share.core.calls import PARKED, Call, Calls, Failure
 from odradek.client.share.core.locks import AcknowledgeType
-from odradek.client.share.record import ShareRecord
 
 log = logging.getLogger("odradek.client")
 
 
-def check_arguments(handler: object, concurrency: int, retry: Retry | None) -> None:
-    """Raises Misuse before any record is acquired."""
-    check_handler(handler)
-    check_retry(retry)
-    if concurrency < 1:
-        raise Misuse(f"concurrency must be at least 1, not {concurrency}")
+class Processing:
+    """The state of one `process` call. The constructor raises Misuse before any record is acquired."""
 
+    def __init__(
+        self,
+        handler: object,
+        rng: random.Random,
+        *,
+        concurrency: int,
+        retry: Retry | None,
+        pause_on_outage: bool,
+        outage_limit_s: float | None,
+    ) -> None:
+        check_handler(handler)
+        if concurrency < 1:
+            raise Misuse(f"concurrency must be at least 1, not {concurrency}")
+        # The brokers' locks limit the records that are held, so the buffer's limits are not used.
+        options = ProcessOptions(
+            concurrency=concurrency,
+            order="none",
+            retry=retry,
+            timeout_s=None,
+            dead_letter=None,
+            buffer_records=2 * concurrency,
+            buffer_bytes=1,
+            pause_on_outage=pause_on_outage,
+            outage_limit_s=outage_limit_s,
+        )
+        self.calls = Calls(options, rng)
+        self.outage_log = OutageLog(log, self.calls.outage)
+        self._retry = retry
+        self._rng = rng
 
-def after_failure(
-    record: ShareRecord, error: Exception, failed_attempts: int, retry: Retry | None, rng: random.Random
-) -> float | AcknowledgeType:
-    """Log a failed attempt. Return the delay before the next one, or how to acknowledge the record if there is none."""
-    extra = {"partition": f"{record.topic}-{record.partition}", "offset": record.offset, "delivery_count": record.delivery_count}
-    if (wait_s := requested_wait_s(error)) is not None:
-        log.warning("handler failed; the record will be retried", extra=extra | {"attempts": failed_attempts, "reason": repr(error)})
-        return wait_s
-    if retry is None:
-        log.warning("handler failed; the record is released", extra=extra, exc_info=error)
-        return AcknowledgeType.RELEASE
-    delay_s = retry.delay_s(error, failed_attempts, rng)
-    if delay_s is None:
-        log.warning("handler failed for good; the record is rejected", extra=extra | {"attempts": failed_attempts}, exc_info=error)
-        return AcknowledgeType.REJECT
-    log.warning("handler failed; the record will be retried", extra=extra | {"attempts": failed_attempts, "reason": repr(error)})
-    return delay_s
+    def failure_of(self, call: Call, error: Exception) -> Failure:
+        """Apply the retry policy, which can run the application's `final` function."""
+        if (wait_s := requested_wait_s(error)) is not None:
+            return Failure(error, wait_s, is_deferral=True)
+        if self._retry is None:
+            return Failure(error, None)
+        return Failure(error, self._retry.delay_s(error, call.failed_attempts + 1, self._rng), self._retry.is_final(error))
+
+    def report(self, call: Call, error: Exception, outcome: AcknowledgeType | float) -> None:
+        """Log a failed call. `outcome` is the result of `Calls.fail`."""
+        record = call.record
+        partition = f"{record.topic}-{record.partition}"
+        extra = {"partition": partition, "offset": record.offset, "delivery_count": record.delivery_count}
+        if outcome is AcknowledgeType.RELEASE:
+            log.warning("handler failed; the record is released", extra=extra, exc_info=error)
+        elif outcome is AcknowledgeType.REJECT:
+            log.warning("handler failed for good; the record is rejected", extra=extra, exc_info=error)
+        elif outcome == PARKED:
+            self.outage_log.note(f"offset {record.offset} of {partition}", error)
+        else:
+            log.warning("handler failed; the record will be retried", extra=extra | {"reason": repr(error)})
