@@ -12,8 +12,8 @@ import httpx
 import pytest
 
 from odradek.cli.main import main
-from odradek.client import ConsumerRecord, Header, TopicPartition
-from odradek.client.blocking import Admin, Consumer, Producer
+from odradek.client import AcknowledgeType, ConsumerRecord, Header, TopicPartition
+from odradek.client.blocking import Admin, Consumer, Producer, ShareConsumer
 from odradek.client.processing.core.dead_letter import Stage, dead_letter_headers
 from odradek.config.redaction import redacted_config, redacted_text, secrets_of
 from odradek.console.dead_letters.backlog import LETTERS_MAX
@@ -324,6 +324,20 @@ def test_retry_reaches_other_groups_only_with_consent(kafka, session):
 
     assert [record["value"] for record in exported(session, "fees")] == ["value 0"]
     assert [record["value"] for record in exported(session, "fees.dead.retry")] == ["value 1"]
+
+
+def test_job_of_a_share_group_is_returned_to_its_queue(kafka, session):
+    write(kafka.bootstrap, "parcels", ["heavy"])
+    with ShareConsumer(kafka.bootstrap, group_id="packers") as consumer:
+        consumer.subscribe("parcels")
+        consumer.acknowledge(*consumer.poll(timeout_s=60), AcknowledgeType.REJECT)
+        wait_until(lambda: "packers has 1 dead letter" in session.client.get("").text)
+        path = "topic/__dlq.packers.parcels/dead-letters"
+        assert "No other group receives them again" in session.client.get(path, params={"group": "packers"}).text
+
+        session.post(f"{path}/retry?group=packers", {"records": "0:0"}).raise_for_status()
+
+        assert [(job.offset, job.delivery_count) for job in consumer.poll(timeout_s=60)] == [(0, 1)]
 
 
 def test_discarding_a_full_list_reveals_the_next_dead_letters(kafka, session):

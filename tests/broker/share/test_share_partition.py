@@ -1,6 +1,7 @@
 """The share partition state machine. Its agreement with Kafka is tested by `differential/scripts_share_fetch.py`."""
 
 import random
+from contextlib import suppress
 
 import pytest
 
@@ -10,8 +11,9 @@ from odradek.broker.share.acquisition import Demand, FetchedBatches
 from odradek.broker.share.in_flight import ACKNOWLEDGED, ARCHIVED, ARCHIVING, AVAILABLE, WRITING, is_complete
 from odradek.broker.share.rules import DeliveryRules
 from odradek.broker.share.share_partition import MERGED_RUNS_MIN, NO_OFFSET, RETRY_MS, RUNS_MAX, SharePartition, state_batches
-from odradek.coordinator.share.state import StateBatch, combine
+from odradek.coordinator.share.state import SharePartitionState, StateBatch, combine, with_requeued
 from odradek.protocol.messages.share_fetch import AcknowledgementBatch
+from odradek.protocol.share_requeue import REQUEUE, REQUEUED
 
 RULES = DeliveryRules()
 LOG = [(first, first + 9) for first in range(0, 100, 10)]
@@ -171,7 +173,7 @@ def test_log_start_does_not_drop_pending_dead_letters():
 
 @pytest.mark.parametrize("seed", range(40))
 def test_random_histories_complete_every_record(seed):
-    """With compaction gaps, failed writes and reloads, each record is accepted or dead-lettered, and never delivered after that."""
+    """With compaction gaps, failed writes and reloads, each record is accepted or dead-lettered, and only a requeue delivers it again."""
     rng = random.Random(seed)
     rules = DeliveryRules(
         record_locks_max=30, delivery_count_limit=rng.randint(2, 6), backoff_ms=rng.choice((0, 50)), dead_letter_topic="d"
@@ -201,13 +203,23 @@ def test_random_histories_complete_every_record(seed):
                 continue
         elif choice < 0.9 and writes:
             transition = writes.pop(0)
+            if transition and transition[0].next_state == REQUEUED:
+                requeued = with_requeued(SharePartitionState(0, start, tuple(stored)), state_batches(transition))
+                start, stored = requeued.start_offset, list(requeued.batches)
+                finished.difference_update(it for run in transition for it in range(run.first_offset, run.last_offset + 1))
+                state.commit(transition, rules, now_ms)
+                continue
             if rng.random() < 0.1:
                 state.roll_back(transition, now_ms)
                 continue
-            batches, start = state_batches(transition), state.records.start_offset
+            batches, start = state_batches(transition), max(start, state.records.start_offset)
             stored = combine([*stored, *batches], start)
             finished.update(it for batch in batches if is_complete(batch[2]) for it in range(batch[0], batch[1] + 1))
             state.commit(transition, rules, now_ms)
+        elif choice < 0.91 and finished and step < 2_000:
+            first = rng.choice(sorted(finished))
+            with suppress(RequestRefused):
+                writes.append(state.requeue([AcknowledgementBatch(first, first + rng.randrange(3), [REQUEUE])]))
         elif choice < 0.995:
             writes.append(state.expire(rules, now_ms))
             writes.append([it for run in state.dead_letters() for it in state.on_dead_lettered(run.first_offset, run.last_offset)])

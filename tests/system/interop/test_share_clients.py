@@ -10,8 +10,10 @@ from contextlib import closing
 import confluent_kafka
 import pytest
 
-from odradek.client import NewTopic, TopicPartition
-from odradek.client.blocking import Admin, Producer
+from odradek.base.share_dlq_names import share_dlq_name
+from odradek.cli.main import main
+from odradek.client import AcknowledgeType, NewTopic, TopicPartition
+from odradek.client.blocking import Admin, Producer, ShareConsumer
 from odradek.testing import KafkaCluster
 from tests.broker.share import sparse_logs
 from tests.client.share.queue_scenarios import BROKER_SETTINGS
@@ -107,3 +109,19 @@ def test_third_party_share_consumers_get_each_record_once(clients, nodes_count):
             node.start()
 
         check([(index, max(offsets[index]) + 1) for index in range(PARTITIONS)])
+
+
+def test_third_party_share_consumers_get_the_jobs_that_are_retried_from_the_dlq(clients):
+    with KafkaCluster(1, BROKER_SETTINGS) as cluster:
+        with Producer(cluster.bootstrap) as producer:
+            producer.send_many(TOPIC, [str(number) for number in range(9)])
+        for name, client in clients.items():
+            with ShareConsumer(cluster.bootstrap, group_id=name) as consumer, Admin(cluster.bootstrap) as admin:
+                consumer.subscribe(TOPIC)
+                for _ in range(9):
+                    (job,) = consumer.poll(1, timeout_s=60)
+                    consumer.acknowledge(job, AcknowledgeType.REJECT if job.offset in (1, 2, 6) else AcknowledgeType.ACCEPT)
+                wait_until(lambda name=name: [start.lag for start in admin.share_groups.starts([name]).single().values()] == [0])
+            assert main(["dlq", "retry", share_dlq_name(name, TOPIC), "--all", "--yes", "-b", cluster.bootstrap]) == 0
+
+            assert sorted(client(cluster.bootstrap, name, 3)) == [(0, 1), (0, 2), (0, 6)]

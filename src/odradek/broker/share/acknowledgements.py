@@ -9,6 +9,8 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 from typing import Final, Protocol
 
+from odradek.protocol.share_requeue import REQUEUE
+
 # The offset has no record that the consumer can see: it was compacted away, or is a transaction marker.
 GAP: Final = 0
 ACCEPT: Final = 1
@@ -47,6 +49,16 @@ def are_well_formed(batches: Sequence[AcknowledgementBatch], *, may_renew: bool)
             return False
         previous_offset = batch.last_offset
     return True
+
+
+def are_requeues(batches: Sequence[AcknowledgementBatch]) -> bool:
+    """Whether there are batches, and all return disjoint, ascending ranges to the queue (`protocol/share_requeue.py`)."""
+    previous_offset = -1
+    for batch in batches:
+        if batch.acknowledge_types != [REQUEUE] or not previous_offset < batch.first_offset <= batch.last_offset:
+            return False
+        previous_offset = batch.last_offset
+    return bool(batches)
 
 
 def typed_ranges(batch: AcknowledgementBatch) -> Iterator[tuple[int, int, int]]:

@@ -19,7 +19,7 @@ from odradek.broker.access.permissions import READ, TOPIC
 from odradek.broker.cluster_view.leader_hints import LeaderEndpoint, leader_hint
 from odradek.broker.requests.context import RequestContext
 from odradek.broker.requests.response_frame import encode_response
-from odradek.broker.share.acknowledgements import AcknowledgementBatch, are_well_formed
+from odradek.broker.share.acknowledgements import AcknowledgementBatch, are_requeues, are_well_formed
 from odradek.broker.share.acquisition import Demand
 from odradek.broker.share.fetch import WaitingFetch
 from odradek.broker.share.leader import SharePartitionLeader
@@ -107,8 +107,11 @@ class Exchange:
         without_batches = []
         has_valid = False
         for name, batches in acknowledgements.items():
-            error, _ = self._look_up(name)
+            error, topic = self._look_up(name)
             if error != ErrorCode.UNKNOWN_TOPIC_ID and not are_well_formed(batches, may_renew=may_renew):
+                if are_requeues(batches):
+                    self._requeue(name, topic, batches, error)
+                    continue
                 error = ErrorCode.INVALID_REQUEST
             if error != NO_ERROR:
                 self._acknowledged[name] = Refusal(error)
@@ -123,6 +126,21 @@ class Exchange:
                 leader.acknowledge(session.member_id, batches, rules, partial(self._on_acknowledged, name, batches))
         if has_valid:
             self._acknowledged.update(dict.fromkeys(without_batches))
+
+    def _requeue(self, name: TopicIdPartition, topic: str, batches: Sequence[AcknowledgementBatch], error: ErrorCode) -> None:
+        """`error` is the result of `_look_up`."""
+        try:
+            if error != NO_ERROR:
+                raise RequestRefused(error)
+            if self._parts.broker_without_dlq_support() is not None:
+                # That broker can be the share coordinator, which would store an invalid state.
+                raise RequestRefused(ErrorCode.INVALID_REQUEST)
+            leader = self._leaders.get_or_load(self._session.group_id, topic, name)
+        except RequestRefused as refused:
+            self._acknowledged[name] = Refusal(refused.code)
+            return
+        self._pending_count += 1
+        leader.requeue(batches, partial(self._on_acknowledged, name, ()))
 
     def _on_acknowledged(self, name: TopicIdPartition, batches: Sequence[AcknowledgementBatch], refusal: Refusal | None) -> None:
         self._acknowledged[name] = refusal

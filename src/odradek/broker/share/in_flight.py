@@ -104,9 +104,21 @@ class InFlightRecords:
         if is_complete(run.state):
             self.complete_count += run.size
 
+    def rewind_to(self, offset: int) -> None:
+        """Lower the start offset. The offsets that it had passed stay complete."""
+        if offset < self.start_offset:
+            self.runs.insert(0, Run(offset, self.start_offset - 1, ARCHIVED, 0, 0))
+            self.complete_count += self.start_offset - offset
+            self.start_offset = offset
+
     def index_of(self, offset: int) -> int:
         """Return the index of the run that contains `offset`, which must be in flight."""
         return bisect_right(self.runs, offset, key=_FIRST_OFFSET) - 1
+
+    def has_any(self, first_offset: int, last_offset: int, states: tuple[int, ...]) -> bool:
+        """Whether an offset of the range is in flight in one of `states`."""
+        overlapping = self.runs[max(self.index_of(first_offset), 0) : self.index_of(last_offset) + 1]
+        return any(run.state in states and run.last_offset >= first_offset for run in overlapping)
 
     def split(self, index: int, offset: int) -> None:
         """Split the run at `index` so that the next run starts at `offset`. Does nothing if `offset` is not inside the run."""

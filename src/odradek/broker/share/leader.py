@@ -38,6 +38,7 @@ from odradek.coordinator.shard import Refusal
 from odradek.coordinator.share.state import UNSET, ShareKey, StateBatch, StateUpdate
 from odradek.net.output import FileRange
 from odradek.protocol.share_gaps import GapSummary
+from odradek.protocol.share_requeue import REQUEUED
 
 log = logging.getLogger(__name__)
 
@@ -93,6 +94,7 @@ class SharePartitionLeader:
         self._on_idle: Callable[[SharePartitionLeader], None] | None = on_idle
         self._reader: LogReader | None = LogReader(partition, parts.cold_reads, parts.remote_fetches, self._purgatory, self._wake)
         self._earlier_backoffs = backoffs
+        self._after_load: list[Callable[[], None]] = []
         self._state_epoch = 0
         self._gap_summary = 0
         self.is_checking_state = False
@@ -157,7 +159,13 @@ class SharePartitionLeader:
             self._earlier_backoffs = []
             self.state = state
             self._report_truncation(state)
+            self._end_waits_for_load()
         self._finish_work()
+
+    def _end_waits_for_load(self) -> None:
+        waiting, self._after_load = self._after_load, []
+        for resume in waiting:
+            resume()
 
     def _report_truncation(self, state: SharePartition) -> None:
         """The leader epochs show no truncation, so the offsets were reset to beyond the log end. As in Kafka, the state is kept."""
@@ -281,6 +289,7 @@ class SharePartitionLeader:
             self._timer.cancel()
         on_idle(self)
         self._wake()
+        self._end_waits_for_load()
 
     def _wake(self) -> None:
         self._purgatory.complete(self)
@@ -372,6 +381,25 @@ class SharePartitionLeader:
         if any(batch.is_unseen for batch in batches):
             self._wake()
 
+    def requeue(self, batches: Sequence[AcknowledgementBatch], then: Written) -> None:
+        """Return complete records to the queue, once the state is loaded. `then` gets the outcome when it is durable."""
+        if self.is_closed or self.is_checking_state:
+            then(Refusal(ErrorCode.NOT_LEADER_OR_FOLLOWER if self.load_error == NO_ERROR else self.load_error))
+        elif self.state is None:
+            self._after_load.append(partial(self.requeue, batches, then))
+        elif batches[0].first_offset < self.partition.log.log_start_offset:
+            then(Refusal(ErrorCode.OFFSET_OUT_OF_RANGE))
+        else:
+            try:
+                transition = self.state.requeue(batches)
+            except RequestRefused as refused:
+                then(Refusal(refused.code, refused.message))
+                return
+            if transition:
+                self._store(transition, then)
+            else:
+                then(None)
+
     def release_member(self, member_id: str, rules: DeliveryRules) -> None:
         """Release the records of a member whose session has ended."""
         if self.state is not None and (transition := self.state.release_member(member_id, rules)):
@@ -391,7 +419,7 @@ class SharePartitionLeader:
         if state is not None:
             if refusal is None:
                 state.commit(transition, self._parts.rules_of(self.key.group_id), self._clock.monotonic_ms())
-            elif refusal.code in FENCING_ERRORS:
+            elif refusal.code in FENCING_ERRORS or any(run.next_state == REQUEUED for run in transition):
                 self.close()
             else:
                 state.roll_back(transition, self._clock.monotonic_ms())

@@ -4,6 +4,7 @@
                           -> (BACKING_OFF ->) AVAILABLE         released, or the lock expired
                           -> (ARCHIVING ->) ARCHIVED            rejected, or the delivery limit is reached
                           -> AVAILABLE, without counting        released as unseen
+    ARCHIVED  -> AVAILABLE, from the first delivery             requeued from the dead letter queue
 
 It is pure: the time and the group's rules are arguments. An acquisition is not stored, so undoing it needs no write either.
 Every other change out of ACQUIRED or ARCHIVING is a `Transition`, which the caller stores with the share coordinator and then passes to
@@ -42,6 +43,7 @@ from odradek.broker.share.in_flight import (
 )
 from odradek.broker.share.rules import DeliveryRules
 from odradek.coordinator.share.state import StateBatch
+from odradek.protocol.share_requeue import REQUEUED
 
 # The runs that one state write changes.
 Transition = list[Run]
@@ -63,6 +65,11 @@ LAST_PAST_END: Final = "Batch record not found. The last offset in request is pa
 BATCH_NOT_ACQUIRED: Final = "The batch cannot be acknowledged. The batch is not in the acquired state."
 OFFSET_NOT_ACQUIRED: Final = "The offset cannot be acknowledged. The offset is not acquired."
 RENEW_DISABLED: Final = "Renewing acquisition locks is not enabled for the group."
+
+TOO_MANY_REQUEUED: Final = (
+    "The partition has too many scattered jobs in flight. Retry the others once the group's workers have finished them."
+)
+STILL_ARCHIVING: Final = "A record is still being moved to the dead letter queue."
 
 
 @final
@@ -269,6 +276,31 @@ class SharePartition:
             self._begin(run, ARCHIVED)
         return transition
 
+    def requeue(self, batches: Sequence[AcknowledgementBatch]) -> Transition:
+        """Return complete records to the queue. Those that the group has yet to finish stay as they are. This cannot be rolled back.
+
+        Raises:
+            RequestRefused: a record is still being archived, or a limit is reached.
+        """
+        records = self.records
+        if records.end_offset - batches[0].first_offset >= SPAN_MAX:
+            raise RequestRefused(ErrorCode.OFFSET_OUT_OF_RANGE)
+        if len(records.runs) + 2 * len(batches) > RUNS_MAX:
+            raise RequestRefused(ErrorCode.POLICY_VIOLATION, TOO_MANY_REQUEUED)
+        for batch in batches:
+            if records.has_any(batch.first_offset, batch.last_offset, (ARCHIVING, DEAD_LETTERED, WRITING)):
+                raise RequestRefused(ErrorCode.OFFSET_NOT_AVAILABLE, STILL_ARCHIVING)
+        records.rewind_to(batches[0].first_offset)
+        transition: Transition = []
+        for batch in batches:
+            for run in records.isolate(batch.first_offset, batch.last_offset, (ACKNOWLEDGED, ARCHIVED)):
+                records.complete_count -= run.size
+                run.delivery_count = 0
+                run.batch_offset = run.first_offset
+                run.batch_size = run.size
+                transition.append(self._begin(run, REQUEUED))
+        return transition
+
     # State writes
 
     def _begin(self, run: Run, next_state: int) -> Run:
@@ -286,6 +318,8 @@ class SharePartition:
             run.member_id = NO_MEMBER
             if run.state == ARCHIVING:
                 self.has_dead_letters = True
+            elif run.state == REQUEUED:
+                self._make_available(run)
             elif run.state == AVAILABLE:
                 backoff_ms = rules.backoff_after(run.delivery_count)
                 if backoff_ms:

@@ -26,7 +26,7 @@ from odradek.config.broker.node_settings import NODE_ID
 from odradek.controller.topic_names import SHARE_GROUP_STATE_TOPIC
 from odradek.coordinator.placement import partition_of
 from odradek.coordinator.shard import ACCEPTED, Refusal, Response
-from odradek.coordinator.share.state import UNSET, ShareKey, SharePartitionState, StateBatch, StateUpdate, coordinator_key
+from odradek.coordinator.share.state import UNSET, ShareKey, SharePartitionState, StateBatch, StateUpdate, coordinator_key, is_requeue
 from odradek.metadata.partition_registration import NO_LEADER
 from odradek.protocol.messages import (
     delete_share_group_state,
@@ -235,13 +235,13 @@ class StatePersister:
 def _merged(queue: _Queue) -> tuple[StateUpdate, int]:
     """Merge the leading updates that have the same epochs. Return the result and their number."""
     first = queue[0][0]
-    if len(queue) == 1:
+    if len(queue) == 1 or is_requeue(first):
         return first, 1
     start_offset = complete_count = UNSET
     batches: list[StateBatch] = []
     count = gap_summary = 0
     for update, _ in queue:
-        if (update.state_epoch, update.leader_epoch) != (first.state_epoch, first.leader_epoch):
+        if (update.state_epoch, update.leader_epoch) != (first.state_epoch, first.leader_epoch) or is_requeue(update):
             break
         start_offset = max(start_offset, update.start_offset)
         complete_count = update.delivery_complete_count

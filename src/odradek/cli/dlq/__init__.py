@@ -23,7 +23,7 @@ COMMAND: Final = Entry(
             examples=("odradek dlq show billing.dlq --error KeyError", "odradek dlq show billing.dlq 0:5 -o json"),
         ),
         "retry": Entry(
-            "send records to their worker or connector again",
+            "send records to their worker, share group or connector again",
             "odradek.cli.dlq.retry",
             examples=("odradek dlq retry billing.dlq --all --dry-run", "odradek dlq retry billing.dlq --error KeyError --yes"),
         ),

@@ -1,4 +1,4 @@
-"""`odradek dlq retry`: appends a worker's records to a topic that it reads, or has Connect pass a connector's records to it again."""
+"""`odradek dlq retry`: appends a worker's records to a topic that it reads. A share group or a connector gets its own directly."""
 
 from __future__ import annotations
 
@@ -13,10 +13,11 @@ from odradek.cli.dlq.arguments import add_resolving_arguments, explicit_selectio
 from odradek.cli.dlq.formats import printable, records_text
 from odradek.cli.dlq.resolving import Resolving, Selected, count_selected, new_producer, outcome_report
 from odradek.cli.dlq.retry_checks import checked_route
+from odradek.cli.dlq.share_retry import has_whole_job, requeue
 from odradek.cli.dlq.topic_scan import TopicScan, start_scan
 from odradek.cli.problems import CommandFailed
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.dead_letters.core.letter import DeadLetter
+from odradek.client.dead_letters.core.letter import DeadLetter, OwnerKind
 from odradek.client.dead_letters.core.queue import Queue
 from odradek.client.dead_letters.core.retry_route import RetryRoute
 from odradek.toolkit.dead_letters.resending import Resender
@@ -41,20 +42,24 @@ def run(options: argparse.Namespace) -> int:
         if selected is None:
             return outcome_report(options, None, 0, "would be retried" if options.dry_run else "retried")
         route = None
+        is_share_group = selected.queue.owner.kind is OwnerKind.SHARE_GROUP
         if selected.queue.is_in_connect:
             _explain_connector_retry(selected)
-        else:
+        elif not is_share_group:
             route = await checked_route(scan, selected)
         if options.dry_run:
             return outcome_report(options, selected, selected.count, "would be retried")
         if not is_wanted(options, f"Retry {selected}?"):
             return not_wanted()
         resolving = Resolving(scan, selection, selected)
-        if route is None:
+        if selected.queue.is_in_connect:
             await _retry_in_connect(scan, resolving)
-        else:
-            # A user who cannot store the outcome must fail before any record is written.
-            await store_queue(admin, scan.topic, selected.queue, partial(new_producer, options))
+            return resolving.report("retried")
+        # A user who cannot store the outcome must fail before any record is written.
+        await store_queue(admin, scan.topic, selected.queue, partial(new_producer, options))
+        if is_share_group:
+            route = await requeue(scan, resolving, selected.queue, step_size=STEP_RECORDS)
+        if route is not None:
             await _resend(options, resolving, route)
         return resolving.report("retried")
 
@@ -74,7 +79,7 @@ async def _resend(options: argparse.Namespace, resolving: Resolving, route: Retr
         async def resend(queue: Queue, letters: Sequence[DeadLetter]) -> None:
             resender = Resender(producer, route, queue)
             try:
-                await resender.send(letters)
+                await resender.send(filter(has_whole_job, letters) if queue.owner.kind is OwnerKind.SHARE_GROUP else letters)
             finally:
                 resolving.done_count += resender.sent_count
 

@@ -11,17 +11,20 @@ from odradek.cli.dlq.topic_scan import TopicScan
 from odradek.cli.problems import CommandFailed
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.group_description import CONSUMER_PROTOCOL_TYPE, EMPTY, SHARE, STREAMS
+from odradek.client.admin.core.share_group_calls import FetchShareStarts
+from odradek.client.connection.requester import Deadline
 from odradek.client.dead_letters.core.letter import OwnerKind
 from odradek.client.dead_letters.core.retry_route import GroupTopics, RetryRoute
 from odradek.client.dead_letters.retention import visible_settings
+from odradek.toolkit.dead_letters.requeuing import TIMEOUT_S
 from odradek.toolkit.dead_letters.resending import reject_followed_tables
 
 
 async def checked_route(scan: TopicScan, selected: Selected) -> RetryRoute:
     """Raises CommandFailed or ExplainedError if the retry is impossible, or has a consequence that the user has not allowed."""
     admin, options, owner = scan.admin, scan.options, selected.queue.owner
-    if owner.kind is not OwnerKind.GROUP or not owner.name:
-        why = "only the groups of workers, and connectors that run in an Odradek worker, can receive a retry"
+    if owner.kind not in (OwnerKind.GROUP, OwnerKind.SHARE_GROUP) or not owner.name:
+        why = "only share groups, the groups of workers, and connectors that run in an Odradek worker, can receive a retry"
         help_line = "export the records with `odradek dlq show -o json`, and then discard them"
         raise CommandFailed(f"the records of {printable(str(owner))} cannot be retried", why=why, help_line=help_line)
     if selected.without_origin_count:
@@ -68,7 +71,9 @@ async def _group_topics(admin: AdminClient) -> dict[str, GroupTopics]:
     other_ids = [group.group_id for group in listed if group.type != SHARE]
     partitions = {name: set(offsets) for name, offsets in (await admin.committed_offsets(other_ids)).all().items()}
     if share_ids:
-        partitions |= {name: set(starts) for name, starts in (await admin.share_groups.starts(share_ids)).done.items()}
+        # An empty retry topic has no start offset yet.
+        found = await admin.requester.ask(FetchShareStarts(include_unstarted=True), share_ids, Deadline.after(TIMEOUT_S))
+        partitions |= {name: set(starts) for name, starts in found.done.items()}
     active_ids = [group.group_id for group in listed if group.state != EMPTY and group.type not in (SHARE, STREAMS)]
     subscribed: dict[str, set[str]] = {name: set() for name in partitions}
     for name, group in (await admin.describe_groups(active_ids)).done.items():

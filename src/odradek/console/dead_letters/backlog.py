@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import aclosing
 from typing import Final, final
 
+from odradek.base.share_dlq_names import is_share_dlq
 from odradek.client import AdminClient
 from odradek.client.connection.core.cluster import TopicDescription
 from odradek.client.dead_letters.core.letter import DeadLetter, Owner, OwnerKind
@@ -44,7 +45,8 @@ class Backlog:
 
 async def read_backlog(admin: AdminClient, topic: TopicDescription, group_id: str) -> Backlog:
     """Raises ClientError."""
-    queue = await read_queue(admin, topic, Owner(OwnerKind.GROUP, group_id))
+    kind = OwnerKind.SHARE_GROUP if is_share_dlq(topic.name) else OwnerKind.GROUP
+    queue = await read_queue(admin, topic, Owner(kind, group_id))
     backlog = Backlog(topic, queue)
     async with aclosing(read_pages(admin, open_ranges(queue, await stored_ranges(admin, topic)))) as pages:
         async for page in pages:

@@ -7,6 +7,7 @@ from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, final
 
+from odradek.base.share_dlq_names import is_share_dlq
 from odradek.client import AdminClient, ClientError, TopicPartition
 from odradek.client.connection.core.cluster import TopicDescription
 from odradek.client.consumer.core.reading_plan import OffsetRange
@@ -95,7 +96,7 @@ class QueueFinder:
         return searched.owners
 
     async def _counted(self, admin: AdminClient, sample: Sample, topic: TopicDescription, owner: Owner) -> GroupQueue:
-        if owner.kind is OwnerKind.SHARE_GROUP:
+        if owner.kind is OwnerKind.SHARE_GROUP and not is_share_dlq(topic.name):
             return GroupQueue(owner.name, topic.name, 0, is_partial=False)
         queue = Queue(topic.name, owner)
         # A request for a group that the user may not describe would add an entry to the audit log at each refresh.

@@ -1,4 +1,4 @@
-"""Lists, retries and discards the dead letters of workers (`Consumer.process`)."""
+"""Lists, retries and discards the dead letters of workers (`Consumer.process`), and those in share groups' automatic DLQs."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from typing import Final
 from starlette.responses import Response
 
 from odradek.base.errors import ExplainedError
+from odradek.base.share_dlq_names import is_share_dlq
 from odradek.client import ClientError, ConsumerRecord, TopicPartition
 from odradek.client.dead_letters.core.letter import DeadLetter
 from odradek.client.dead_letters.core.retry_route import GroupTopics, RetryRoute
@@ -25,6 +26,7 @@ from odradek.console.redaction import redacted_value
 from odradek.console.view.formats import counted
 from odradek.health.group_names import group_label
 from odradek.health.sample import Sample
+from odradek.toolkit.dead_letters.requeuing import Requeuer
 from odradek.toolkit.dead_letters.resending import Resender, reject_followed_tables
 from odradek.toolkit.dead_letters.resolution import read_queue, state_group, store_queue
 
@@ -53,6 +55,7 @@ async def dead_letter_list(page: Page) -> Response:
         targets=targets,
         other_readers=_other_readers(route, targets),
         retry_topic=route.retry_topic,
+        is_share_group=is_share_dlq(topic.name),
         show_command=command_line("dlq", "show", topic.name, "--owner", str(queue.owner)),
     )
 
@@ -87,6 +90,8 @@ def retry(page: Page) -> Change:
     async def run() -> str:
         with _only_change(page, group_id):
             backlog, letters = await _chosen(page, group_id)
+            if is_share_dlq(backlog.topic.name):
+                return await _requeue(page, backlog, letters)
             sample = await page.access.monitor.current()
             route = _route(sample, backlog)
             targets = await _checked_targets(page, sample, route, letters)
@@ -169,6 +174,23 @@ async def _resend(page: Page, route: RetryRoute, backlog: Backlog, letters: Sequ
         finally:
             if resender.sent_count:
                 await _store_sent(page, backlog, resender.sent_count)
+
+
+async def _requeue(page: Page, backlog: Backlog, letters: Sequence[DeadLetter]) -> str:
+    # A user who cannot store the outcome must fail before any job is requeued.
+    await _store(page, backlog)
+    requeuer = Requeuer(page.admin, backlog.queue)
+    try:
+        remaining = await requeuer.requeue(letters)
+    except ExplainedError as error:
+        raise Failure("The dead letters cannot be retried", f"{error.what}; {error.help_line}.", status=409) from error
+    finally:
+        if requeuer.requeued_count:
+            await _store_sent(page, backlog, requeuer.requeued_count)
+    if remaining:
+        detail = "The brokers cannot deliver the other originals again. `odradek dlq retry` can write their copies to the topic."
+        raise Failure(f"Only {requeuer.requeued_count} of {len(letters)} jobs were returned to the queue", detail, status=409)
+    return f"Returned {counted(len(letters), 'job')} to the queue. A job that fails again returns to this list."
 
 
 async def _store_sent(page: Page, backlog: Backlog, sent_count: int) -> None:

@@ -25,7 +25,16 @@ from odradek.coordinator.deadlines import Deadlines
 from odradek.coordinator.record import CoordinatorRecord, MessageRecord
 from odradek.coordinator.shard import ACCEPTED, Moment, Outcome, Payload, Refusal, Ticket
 from odradek.coordinator.share import records as share_records
-from odradek.coordinator.share.state import UNSET, ShareKey, SharePartitionState, StateBatch, StateUpdate, combine
+from odradek.coordinator.share.state import (
+    UNSET,
+    ShareKey,
+    SharePartitionState,
+    StateBatch,
+    StateUpdate,
+    combine,
+    is_requeue,
+    with_requeued,
+)
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.feature_levels import SHARE_VERSION
 from odradek.metadata.image import EMPTY_IMAGE, MetadataImage
@@ -127,6 +136,7 @@ class ShareShard:
 
         A request that timed out can arrive after later ones. An update therefore never lowers the start offset, which would deliver
         acknowledged records again, or the count of complete records at the same start offset, which would raise the lag.
+        Only a requeue does both, and it is stored as a snapshot.
         """
         if refusal := self._check_request(key, leader_epoch=update.leader_epoch, state_epoch=update.state_epoch):
             return Outcome.respond(ticket, refusal)
@@ -135,6 +145,10 @@ class ShareShard:
         stored = self._stored[key]
         if stored.leader_epoch == UNSET != update.leader_epoch:
             return Outcome.refusal(ticket, ErrorCode.FENCED_STATE_EPOCH)
+        if is_requeue(update):
+            state = with_requeued(stored.state(), update.batches)
+            record = share_records.snapshot(key, state, stored.snapshot_epoch + 1, created_ms=now.wall_ms, written_ms=now.wall_ms)
+            return Outcome([record], [(ticket, ACCEPTED)])
         start_offset, count = update.start_offset, update.delivery_complete_count
         if start_offset < stored.start_offset:
             start_offset, count = stored.start_offset, stored.delivery_complete_count

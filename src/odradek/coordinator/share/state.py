@@ -14,9 +14,16 @@ from typing import Final, NamedTuple
 
 from odradek.base.identifiers import Uuid, uuid_from_text, uuid_to_text
 from odradek.coordinator.placement import PLACES_KEPT_MAX
+from odradek.protocol.share_requeue import REQUEUED
 
 # As a start offset: not set yet, or unchanged in an update. As an epoch: not checked. As a count: unknown.
 UNSET: Final = -1
+_AVAILABLE: Final = 0
+_ACKNOWLEDGED: Final = 2
+_ARCHIVED: Final = 4
+# Above every stored delivery count, which is an int16.
+_WINNING_COUNT: Final = 1 << 15
+_INT32_MAX: Final = 0x7FFF_FFFF
 
 
 class ShareKey(NamedTuple):
@@ -80,6 +87,24 @@ def parse_coordinator_key(text: str) -> ShareKey | None:
         return None
     is_int32 = partition.lstrip("+-").isdecimal() and -(1 << 31) <= key.partition < 1 << 31
     return key if group_id.strip() and is_int32 else None
+
+
+def is_requeue(update: StateUpdate) -> bool:
+    """Whether the update returns complete records to the queue. Unlike others, it can lower the start offset, so it is never merged."""
+    return bool(update.batches) and update.batches[0].delivery_state == REQUEUED
+
+
+def with_requeued(state: SharePartitionState, requeued: Sequence[StateBatch]) -> SharePartitionState:
+    """Make the offsets of `requeued` available for a first delivery. The others between them and the start offset stay complete."""
+    start_offset = min(state.start_offset, *(batch.first_offset for batch in requeued))
+    passed = StateBatch(start_offset, state.start_offset - 1, _ARCHIVED, 0)
+    winning = [batch._replace(delivery_count=_WINNING_COUNT) for batch in requeued]
+    batches = tuple(
+        batch._replace(delivery_state=_AVAILABLE, delivery_count=0) if batch.delivery_count == _WINNING_COUNT else batch
+        for batch in combine([passed, *state.batches, *winning], start_offset)
+    )
+    complete_count = sum(it.last_offset - it.first_offset + 1 for it in batches if it.delivery_state in (_ACKNOWLEDGED, _ARCHIVED))
+    return state._replace(start_offset=start_offset, batches=batches, delivery_complete_count=min(complete_count, _INT32_MAX))
 
 
 def combine(batches: Iterable[StateBatch], start_offset: int) -> list[StateBatch]:

@@ -93,7 +93,8 @@ class DeadLetter(NamedTuple):
 
     @property
     def original_headers(self) -> list[Header]:
-        return [header for header in self.record.headers if not header.key.startswith(HEADER_PREFIX)]
+        prefix = SHARE_PREFIX if self.owner.kind is OwnerKind.SHARE_GROUP else HEADER_PREFIX
+        return [header for header in self.record.headers if not header.key.startswith(prefix)]
 
 
 def dead_letter_of(partition: TopicPartition, record: Record) -> DeadLetter:
