@@ -29,6 +29,7 @@ LONG_FILES = (
     "tests/sql/serving/sessions/test_query_defaults.py",
     "tests/sql/serving/subscriptions/test_histories.py",
     "tests/system/backup/",
+    "tests/system/default_programs/",
     "tests/system/deployment/",
     "tests/system/hosts/test_sample.py",
     "tests/system/integration/cluster/test_copied_folders.py",
