@@ -76,11 +76,12 @@ def test_aborted_records_are_skipped(node, level, first):
         assert consumer.get(timeout_s=TIMEOUT_S).value == first
 
 
-def test_misspelled_topic_is_not_created(node, orders):
+def test_misspelled_topic_is_named_and_not_created(node, orders, caplog):
     with Consumer(node.bootstrap, group_id=orders.topic) as consumer, Admin(node.bootstrap) as admin:
         consumer.subscribe([orders.topic, "oredrs"])
         assert next_value(consumer) == 0
         assert "oredrs" not in admin.describe_topics(None).topics
+    assert caplog.text.count("the topic oredrs does not exist") == 1
 
 
 @pytest.mark.parametrize("ending", ["close", "unsubscribe"])

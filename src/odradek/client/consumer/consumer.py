@@ -545,6 +545,8 @@ class Consumer(RecordProcessing[KeyOrBytes, ValueOrBytes], ReadingPositions, Par
 
     def _on_metadata(self) -> None:
         self._wake_for_error()
+        if not self._settings.is_given(setting.ALLOW_AUTO_CREATE_TOPICS):
+            self._topics.warn_of_missing()
         self._subscribe_member()
         if self._member is not None:
             self._member.on_topics()
