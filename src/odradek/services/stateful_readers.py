@@ -46,4 +46,4 @@ def _warning(group_id: str, stateful: Collection[str]) -> str:
         return f'warning: the application "{group_id}" reads the topic and has state, so it may stop until it is reset'
     if query := _SQL_GROUP.fullmatch(group_id):
         return f"warning: the SQL query {query[1]} keeps state by these partitions, and will stop until you run `REPARTITION {query[1]};`"
-    return f'warning: the application "{group_id}" keeps state by these partitions, and will stop until you run `odradek streams reset`'
+    return f'warning: the application "{group_id}" keeps state by these partitions, and will stop until you run `odradek streams rebuild`'

@@ -33,6 +33,14 @@ class AccessDenied(FatalError):
         return f"the application lacks an ACL: {self.problem}. To grant what it needs, run this as an administrator: `{self.command}`"
 
 
+class MisplacedKey(FatalError):
+    """A task has received a key that belongs to another one. The worker starts again, and realigns the inputs of `group`."""
+
+    def __init__(self, group: str) -> None:
+        super().__init__(group)
+        self.group = group
+
+
 class StoreError(FatalError):
     """A state store's backend failed, or the store is full."""
 

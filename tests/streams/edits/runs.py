@@ -7,11 +7,9 @@ import shutil
 import tempfile
 import uuid
 from contextlib import nullcontext
-from dataclasses import replace
 from pathlib import Path
 from unittest.mock import patch
 
-from odradek.cli.problems import CommandFailed
 from odradek.cli.streams.rebuild_steps import Rebuild
 from odradek.client import NewTopic, TopicPartition
 from odradek.streams import Streams
@@ -159,14 +157,7 @@ class _Run:
 
     async def rebuild(self):
         instance, clients = self.deployment(self.pair.second)
-        try:
-            plan = await (rebuild := Rebuild(instance.topology, clients, self.admin)).plan()
-        except CommandFailed as error:
-            if "repartition()" not in str(error.help_line) or self.pair.second.steps[-1:] == (("repartition", 0),):
-                raise
-            second = replace(self.pair.second, steps=(*self.pair.second.steps, ("repartition", 0)), twin=None)
-            self.pair = replace(self.pair, second=second)
-            return await self.rebuild()
+        plan = await (rebuild := Rebuild(instance.topology, clients, self.admin)).plan()
         if plan.missing_input:
             self.fail("the input is complete", str(plan.missing_input))
         # The state directory stays, as on another machine, unless it has a store that no changelog invalidates.

@@ -38,14 +38,19 @@ async def test_librdkafkas_partitioner_is_detected_and_then_used_for_queries(kaf
             await kafka.read(len(keys))
             await instance.wait_until_running()
             store = LocalStore(instance, "rows")
-            assert ([await store.get(key) for key in keys] == keys) == (partitioner == name)
-    assert caplog.text.count(f'pass partitioner="{name}"') == 1
+            assert [await store.get(key) for key in keys] == keys
+    assert "unexpected partition" not in caplog.text
 
 
 @pytest.mark.parametrize("is_fixed", [False, True])
 @pytest.mark.parametrize(
     ("options", "problem"),
-    [({"partitions": 3}, "partition counts differ"), ({"partitioner": lambda *_: 0}, "only some of them use the partitioner"), ({}, None)],
+    [
+        ({"partitions": 1}, "partition counts differ"),
+        ({"partitions": 3}, None),
+        ({"partitioner": lambda *_: 0}, "only some of them use the partitioner"),
+        ({}, None),
+    ],
 )
 @in_loop
 async def test_a_merge_that_splits_the_state_of_a_key_is_reported(kafka, caplog, options, problem, is_fixed):

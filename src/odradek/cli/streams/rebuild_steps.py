@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
+from operator import attrgetter
 from typing import Final, final
 
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
@@ -21,7 +22,6 @@ from odradek.streams.assignment.partitions import AssignmentError, lay_out_tasks
 from odradek.streams.edits.deployed import REBUILDING
 from odradek.streams.edits.verdicts import Comparison
 from odradek.streams.runtime.checks.deployment_check import DeploymentCheck
-from odradek.streams.runtime.checks.key_placement import has_misplaced_key
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.group.topology_topics import subtopology_topics
 from odradek.streams.runtime.instance import Instance
@@ -73,7 +73,6 @@ class Rebuild:
             lay_out_tasks(subtopology_topics(self._program, settings), {topic: counts[topic] for topic in inputs})
         except AssignmentError as error:
             raise CommandFailed(f"cannot rebuild {self._id}: {error}") from error
-        await self._check_placement(comparison)
         outputs = {topic for part in parts for topic in part.sink_topics} - internal
         outputs.update(filter(None, [settings[DEAD_LETTER_TOPIC], settings[LATE_TOPIC]]))
         kept = inputs | global_inputs | outputs
@@ -89,24 +88,6 @@ class Rebuild:
         starts = (await self._admin.offsets_at(partitions, EARLIEST_TIMESTAMP, timeout_s=_TIMEOUT_S)).all()
         missing_input = await self._missing_input(comparison, starts)
         return RebuildPlan(starts=starts, topics=plan_topics(evidence), outputs=sorted(outputs), missing_input=missing_input)
-
-    async def _check_placement(self, comparison: Comparison) -> None:
-        """After a topic has gained partitions, a key has records in two of them, and reading those again would split its state."""
-        deployed, checked = comparison.deployed, set[str]()
-        for holder in comparison.holders:
-            state_count = deployed.store_partition_count(holder.name)
-            for source in holder.inputs:
-                for topic in sorted(deployed.topics_of([source]) - checked):
-                    count = deployed.partition_counts[topic]
-                    if state_count in (None, count) or holder.part.source_for(topic, comparison.topology) is None:
-                        continue
-                    checked.add(topic)
-                    if await has_misplaced_key(self._clients, self._admin, topic, count, source.partitioner):
-                        raise CommandFailed(
-                            f"cannot rebuild {holder.label}: {topic} has records that are not in the partition of their key",
-                            why="after a topic has gained partitions, the earlier and the later records of a key reach different tasks",
-                            help_line="call repartition() before the stateful step; a table needs a new topic with one row for each key",
-                        )
 
     async def _missing_input(self, comparison: Comparison, starts: Mapping[TopicPartition, int]) -> list[str]:
         deployed = comparison.deployed
@@ -163,7 +144,9 @@ class Rebuild:
         async with instance:
             await instance.wait_until_running()
             await self._wait_for_commit(instance, ends, lambda left: on_progress(max(total - left, 0), total))
-            topics = [self._program.topic_name(name) for name in self._program.internal_topics]
+            # The workers can add repartition topics to those of the program.
+            (names, *_) = await instance.call(attrgetter("topology.internal_topics"))
+            topics = [f"{self._id}-{name}" for name in names]
             # Each round passes the records through one more repartition topic.
             for _ in topics:
                 described = (await self._admin.describe_topics(topics)).topics

@@ -24,7 +24,7 @@ from odradek.streams.serdes.inference import UNKNOWN, SourceKey, SourceValue, se
 from odradek.streams.serdes.primitives import BYTES, STRING
 from odradek.streams.topology.copartitioning import align_partitioners, align_query_keys
 from odradek.streams.topology.description import describe
-from odradek.streams.topology.key_partitioners import KeyPartitioner, key_partitioner
+from odradek.streams.topology.key_partitioners import UNCHECKED, KeyPartitioner, key_partitioner
 from odradek.streams.topology.names import caller_location, checked_name
 from odradek.streams.topology.nodes import SourceNode
 from odradek.streams.topology.topology import Topology
@@ -71,27 +71,33 @@ class StreamsBuilder:
         `timestamp` extracts the event time, which otherwise is the record's timestamp, as a datetime or in milliseconds. A negative
         result drops the record.
 
-        `partitioner` is how the topic's producers place keys, which joins and queries need to know: "murmur2" (Java and Odradek),
-        "crc32" (librdkafka and confluent-kafka), "fnv1a" (Sarama), or a function of the key's bytes and the partition count.
+        `partitioner` is rarely needed. The application recognizes "murmur2" (Java and Odradek), "crc32" (librdkafka and confluent-kafka)
+        and "fnv1a" (Sarama), and repartitions any other input that it needs by key. To avoid that, pass the producers' function of the
+        key's bytes and the partition count, or "unchecked" if they always put a key into the same partition.
 
         `preload` is as in `table`, for a stream from which the application derives a table.
         """
         source = self._source(self.graph.names.node("KSTREAM-SOURCE-", name), topics, key, value, timestamp, offset_reset)
-        source.partitioner = self.graph.partitioners[source.name] = key_partitioner(partitioner)
+        self._set_partitioner(source, partitioner)
         source.is_preloaded = preload
         step = self._step_with_same_topics(source, timestamp) or self.graph.add(self.graph.root, SourceStep(source.name, source))
         return Stream(self.graph, step, source.key_serde, source.value_serde, frozenset([step.name]))
+
+    def _set_partitioner(self, source: SourceNode, given: str | KeyPartitioner) -> None:
+        source.is_unchecked = given == UNCHECKED
+        source.partitioner = self.graph.partitioners[source.name] = key_partitioner("murmur2" if source.is_unchecked else given)
 
     def _step_with_same_topics(self, source: SourceNode, timestamp: TimestampFunction | None) -> SourceStep | None:
         """Streams of the same topics share one source node, so they must agree on how to read them."""
         for step in self.graph.root.children:
             if isinstance(step, SourceStep) and (set(step.source.topics), step.source.pattern) == (set(source.topics), source.pattern):
                 first = step.source
-                if (first.key_serde, first.value_serde, first.offset_reset, first.partitioner, first.is_preloaded) != (
+                if (first.key_serde, first.value_serde, first.offset_reset, first.partitioner, first.is_unchecked, first.is_preloaded) != (
                     source.key_serde,
                     source.value_serde,
                     source.offset_reset,
                     source.partitioner,
+                    source.is_unchecked,
                     source.is_preloaded,
                 ) or (getattr(first.timestamp_extractor, "__wrapped__", None) is not timestamp):
                     raise TopologyError(
@@ -120,7 +126,7 @@ class StreamsBuilder:
         if preload and materialized(store).history is not None:
             raise TopologyError("a versioned table matches each record with the row of its time; remove either preload= or history=")
         source, operator, name = self._table_source(topic, store, key, value, timestamp, offset_reset, name)
-        source.partitioner = self.graph.partitioners[source.name] = key_partitioner(partitioner)
+        self._set_partitioner(source, partitioner)
         source.is_preloaded = preload
         step = TableSourceStep(name, source, operator, is_versioned=materialized(store).history is not None)
         self.graph.add(self.graph.root, step)

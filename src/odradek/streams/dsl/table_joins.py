@@ -358,6 +358,7 @@ class TableJoins(TableHandle[K, V]):
         names = self.graph.names
         sink_name, source_name = names.node("KTABLE-SINK-", name, f"{suffix}-sink"), names.node("KTABLE-SOURCE-", name, f"{suffix}-source")
         sink = InternalSinkStep(sink_name, SinkNode(name=sink_name, topic=topic, key_serde=key, value_serde=value, partitioner=partitioner))
+        sink.sink.is_reply = partitioner is _to_subscriber
         source = SourceNode(name=source_name, location=sink.location, topics=(topic,), key_serde=key, value_serde=value)
         return sink, SourceStep(source_name, source)
 

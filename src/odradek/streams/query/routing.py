@@ -9,14 +9,14 @@ import asyncio
 from collections.abc import Awaitable, Callable, Collection
 from typing import Final, TypeAlias, final
 
-from odradek.client import ClientError
+from odradek.client import ClientError, partition_of_key
 from odradek.streams.assignment.task_id import HostInfo
 from odradek.streams.query.model import InvalidQuery, Page, Query, StoreUnavailable, merged
 from odradek.streams.query.scans import read_page
 from odradek.streams.runtime.instance import Instance, PartitionHosts
 from odradek.streams.runtime.status import State
 from odradek.streams.runtime.worker_process import WorkerFailed
-from odradek.streams.topology.copartitioning import store_source
+from odradek.streams.topology.key_partitioners import KeyPartitioner
 
 TIMEOUT_S: Final = 10.0
 _BLOCKED: Final = f"a worker did not answer within {TIMEOUT_S:g} s; an operator may be blocking it"
@@ -35,6 +35,8 @@ class Router:
         self._instance = instance
         # The count, and the number of state changes and the time at which it was fetched.
         self._counts: dict[str, tuple[int, int, float]] = {}
+        # The partitioner, and the number of state changes at which it was fetched.
+        self._partitioners: dict[str, tuple[KeyPartitioner, int]] = {}
         self._fetching = asyncio.Lock()
 
     async def read_local(self, query: Query, partitions: Collection[int] | None) -> Page:
@@ -68,7 +70,23 @@ class Router:
             return frozenset([chosen])
         if query.key is None or searches_all:
             return frozenset(range(count))
-        return frozenset([store_source(self._instance.topology, query.store).partitioner(query.key, count)])
+        return frozenset([(await self._partitioner(query.store))(query.key, count)])
+
+    async def _partitioner(self, store: str) -> KeyPartitioner:
+        """A worker can adopt another partitioner whenever it starts, and the instance is rebalancing meanwhile."""
+        instance = self._instance
+        if store in instance.topology.global_stores:
+            return partition_of_key
+        if (known := self._partitioners.get(store)) is not None and known[1] == instance.state_changes:
+            return known[0]
+        changes = instance.state_changes if instance.state is State.RUNNING else -1
+        try:
+            async with asyncio.timeout(TIMEOUT_S):
+                partitioner = await instance.key_partitioner(store)
+        except (WorkerFailed, TimeoutError) as error:
+            raise StoreUnavailable(str(error) or _BLOCKED) from error
+        self._partitioners[store] = partitioner, changes
+        return partitioner
 
     async def _partition_count(self, store: str) -> int:
         instance, clock = self._instance, asyncio.get_running_loop().time

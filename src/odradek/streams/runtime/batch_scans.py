@@ -16,7 +16,7 @@ def keys_fit(records: list[ConsumerRecord], suffix_bytes: int, partitioner: KeyP
     checked: set[bytes] = set()
     for record in records:
         key: bytes | None = record.key
-        if not key:
+        if key is None:
             continue
         if suffix_bytes:
             key = key[:-suffix_bytes]

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import re
 from collections.abc import Callable, Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from dataclasses import dataclass
@@ -19,7 +20,7 @@ from types import TracebackType
 from typing import Any, Final, Self, TypeVar, final
 
 from odradek.base.errors import Misuse
-from odradek.client import Admin, TopicPartition
+from odradek.client import Admin
 from odradek.services.core.progress import PartPositions
 from odradek.streams.assignment.task_id import HostInfo
 from odradek.streams.assignment.user_data import PartitionsByHost
@@ -33,6 +34,8 @@ from odradek.streams.runtime.worker_process import WorkerProcess
 from odradek.streams.runtime.worker_supervisor import WorkerSupervisor
 from odradek.streams.runtime.worker_thread import WorkerThread
 from odradek.streams.settings import NUM_STREAM_THREADS, STATE_MAX_AGE_MS, StreamsSettings
+from odradek.streams.topology.copartitioning import store_source
+from odradek.streams.topology.key_partitioners import KEY_PARTITIONERS, KeyPartitioner
 from odradek.streams.topology.topology import SubTopology, Topology
 
 log = logging.getLogger("odradek.streams")
@@ -48,6 +51,29 @@ class PartitionHosts:
 
     active: HostInfo | None
     standbys: tuple[HostInfo, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class _StoreInputs:
+    """What the tasks of a store read. `partitioner` is None for a function of the program, which cannot be pickled."""
+
+    topics: tuple[str, ...]
+    patterns: tuple[re.Pattern[str], ...]
+    partitioner: str | None
+
+    def has(self, topic: str) -> bool:
+        return topic in self.topics or any(pattern.fullmatch(topic) for pattern in self.patterns)
+
+
+def _worker_inputs(worker: Worker, store: str) -> _StoreInputs:
+    return _inputs_of(worker.topology, worker.topology.deployed_names.get(store, store))
+
+
+def _inputs_of(topology: Topology, store: str) -> _StoreInputs:
+    part = next(part for part in topology.sub_topologies() if store in part.stores)
+    partitioner = store_source(topology, store).partitioner
+    name = next((name for name, known in KEY_PARTITIONERS.items() if known is partitioner), None)
+    return _StoreInputs(part.source_topics, part.source_patterns, name)
 
 
 @final
@@ -251,20 +277,24 @@ class Instance:
     async def partition_count(self, store: str) -> int:
         """The number of partitions of a store, whichever instances have them. This queries the cluster, and raises ClientError."""
         self._task()
-        part, program_topics = self._part_with(store), await self._program_topics()
-        deployed_topics = {name: deployed for deployed, name in program_topics.items()}
+        inputs = await self._store_inputs(store)
         async with self.admin() as admin:
-            names = [deployed_topics.get(name, name) for name in part.source_topics]
-            topics = (await admin.describe_topics(None if part.source_patterns else names)).topics
-        inputs = [topic for name, topic in topics.items() if part.source_for(program_topics.get(name, name), self.topology)]
-        return max((len(topic.partitions) for topic in inputs), default=0)
+            topics = (await admin.describe_topics(None if inputs.patterns else inputs.topics)).topics
+        return max((len(topic.partitions) for name, topic in topics.items() if inputs.has(name)), default=0)
 
-    async def _program_topics(self) -> dict[str, str]:
-        """The names that `topology` has for the repartition topics that are deployed under other names."""
-        if not self.topology.internal_topics:
-            return {}
-        names: dict[str, str] = await self._workers[0].call(attrgetter("topology.deployed_names"))
-        return {f"{self.topology.application_id}-{deployed}": self.topology.topic_name(name) for name, deployed in names.items()}
+    async def key_partitioner(self, store: str) -> KeyPartitioner:
+        """The function that selects the partition of a store's key."""
+        self._task()
+        name = (await self._store_inputs(store)).partitioner
+        return store_source(self.topology, store).partitioner if name is None else KEY_PARTITIONERS[name]
+
+    async def _store_inputs(self, store: str) -> _StoreInputs:
+        """A worker can run another topology than the program's: with deployed names, an adopted partitioner or realigned inputs."""
+        self._part_with(store)
+        if not self._environment.compares_program:
+            return _inputs_of(self.topology, store)
+        inputs: _StoreInputs = await self._workers[0].call(_worker_inputs, store)
+        return inputs
 
     def _part_with(self, store: str) -> SubTopology:
         if (part := self._parts_by_store.get(store)) is None:
@@ -274,15 +304,11 @@ class Instance:
     async def hosts(self, store: str) -> dict[int, PartitionHosts]:
         """Where each partition of a store is, as of the latest rebalance. This is complete if every instance has an endpoint."""
         self._task()
-        part = self._part_with(store)
+        inputs = await self._store_inputs(store)
         assignment: TaskAssignment = await self._workers[0].call(attrgetter("assignment"))
-        program_topics = await self._program_topics()
 
         def of_store(by_host: PartitionsByHost) -> Mapping[HostInfo, set[int]]:
-            def is_input(partition: TopicPartition) -> bool:
-                return part.source_for(program_topics.get(partition.topic, partition.topic), self.topology) is not None
-
-            return {host: {one.partition for one in partitions if is_input(one)} for host, partitions in sorted(by_host.items())}
+            return {host: {one.partition for one in partitions if inputs.has(one.topic)} for host, partitions in sorted(by_host.items())}
 
         active, standby = of_store(assignment.active_by_host), of_store(assignment.standby_by_host)
         return {

@@ -188,7 +188,7 @@ def _check_counts(topics: Mapping[str, InternalTopic], counts: Mapping[str, int]
             raise PartitionCountChanged(
                 f"the internal topic {name} has {count} partitions, but the topology needs {topics[name].partition_count}; "
                 "after a source topic has gained partitions, its keys no longer reach the tasks that have their state, so "
-                "reset the application (`odradek streams reset`) or use a new application id",
+                "compute the state again with `odradek streams rebuild`, or start over with `odradek streams reset`",
                 topics=[name],
             )
 

@@ -51,9 +51,7 @@ from odradek.streams.watermarks.task_progress import TaskProgress
 
 log = logging.getLogger("odradek.streams")
 
-_REPEATED: Final = (
-    "Aggregates can count them twice, and tables can keep stale rows; processing.guarantee=exactly_once_v2 prevents that"
-)
+_REPEATED: Final = "Aggregates can count them twice, and tables can keep stale rows; processing.guarantee=exactly_once_v2 prevents that"
 _RECOMPUTE_HELP: Final = "reset the application to compute the results again"
 
 
@@ -100,7 +98,9 @@ class TaskSet:
         self._is_changed = False
         self._holders = list_holders(factory.topology, clients.settings, is_detailed=clients.environment.compares_program)
         self._partitioner_check = PartitionerCheck(factory.topology, self._consumer)
-        self.growth_guard = GrowthGuard(factory.topology, self.running, self._partitioner_check.sample)
+        self.growth_guard = GrowthGuard(
+            factory.topology, self.running, self._partitioner_check.sample, is_exactly_once=clients.settings.is_exactly_once
+        )
         if not clients.waits_for_replicas:
             self._warnings.add("acks is not all, so results and state can be lost without notice; remove the setting")
             log.warning(

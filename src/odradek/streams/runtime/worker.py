@@ -21,6 +21,7 @@ from odradek.services.core.progress import PartPositions
 from odradek.services.upstream.table_watch import TableWatch
 from odradek.streams.assignment.task_id import TaskId
 from odradek.streams.backends.snapshots import Snapshots
+from odradek.streams.errors import MisplacedKey
 from odradek.streams.processors.pacer import Pacer
 from odradek.streams.processors.timestamps import BROKER_MAX_AHEAD_MS
 from odradek.streams.runtime.background_tasks import BackgroundTasks, cancel_and_wait
@@ -144,6 +145,8 @@ class Worker:
                 while not self._is_stopping:
                     await self._turn()
                 await self._commit_finally()
+            except MisplacedKey:
+                raise
             except Exception as error:
                 self._set_state(State.PENDING_ERROR)
                 await self._commit_healthy_tasks()

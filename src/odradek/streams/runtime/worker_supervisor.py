@@ -10,9 +10,9 @@ from typing import Any, Final, final
 from odradek.base.errors import Misuse
 from odradek.client import ClientError
 from odradek.streams.assignment.partitions import AssignmentError
-from odradek.streams.errors import PositionLost
+from odradek.streams.errors import MisplacedKey, PositionLost
 from odradek.streams.runtime.checks.access_check import access_denied
-from odradek.streams.runtime.checks.deployment_check import DeploymentCheck
+from odradek.streams.runtime.checks.deployment_check import DeploymentCheck, MembersRunning
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.group.membership import ShutdownRequested
 from odradek.streams.runtime.state.state_directory import StateDirectory
@@ -65,6 +65,7 @@ class WorkerSupervisor:
     async def _run_workers(self) -> None:
         clock, settings = asyncio.get_running_loop().time, self._clients.settings
         deadline_s, has_warned = clock() + settings[TASK_TIMEOUT_MS] / 1_000, False
+        suspects: set[str] = set()
         while True:
             self._worker = self._new_worker(self._topology)
             if self._is_stopping:
@@ -73,10 +74,14 @@ class WorkerSupervisor:
                 if self._clients.environment.compares_program:
                     self._set_state(State.REBALANCING)
                     async with self._clients.admin() as admin:
-                        topology = await DeploymentCheck(self._topology, self._clients, admin).prepare_start()
+                        topology = await DeploymentCheck(self._topology, self._clients, admin).prepare_start(suspects)
                     if topology is not self._topology:
                         self._worker = self._new_worker(topology)
                 return await self._worker.run()
+            except MisplacedKey as error:
+                suspects.add(error.group)
+                self._set_state(State.REBALANCING)
+                deadline_s = clock() + settings[TASK_TIMEOUT_MS] / 1_000
             except Exception as error:
                 if self._clients.environment.compares_program and (denial := access_denied(error, self._topology, settings)):
                     raise denial from error
@@ -87,6 +92,8 @@ class WorkerSupervisor:
                     deadline_s = clock() + settings[TASK_TIMEOUT_MS] / 1_000
                 elif not (isinstance(error, ClientError) and error.retriable and clock() < deadline_s):
                     raise
+                elif isinstance(error, MembersRunning):
+                    log.info("waiting for the other instances to stop their tasks")
                 elif not has_warned:
                     has_warned = True
                     log.warning(

@@ -11,6 +11,8 @@ from odradek.streams.errors import TopologyError
 
 # Takes the serialized key and the partition count.
 KeyPartitioner: TypeAlias = Callable[[bytes, int], int]
+# Declares that the producers keep each key in one partition, with a function that the application does not know.
+UNCHECKED: Final = "unchecked"
 
 
 def _crc32(key: bytes, partition_count: int) -> int:
@@ -33,5 +35,5 @@ def key_partitioner(given: str | KeyPartitioner) -> KeyPartitioner:
     if callable(given):
         return given
     if (found := KEY_PARTITIONERS.get(str(given).removesuffix("_random").replace("consistent", "crc32"))) is None:
-        raise TopologyError(f"partitioner must be {', '.join(map(repr, KEY_PARTITIONERS))} or a function, not {given!r}")
+        raise TopologyError(f"partitioner must be {', '.join(map(repr, (*KEY_PARTITIONERS, UNCHECKED)))} or a function, not {given!r}")
     return found

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 from odradek.client import partition_of_key
 from odradek.streams.processors.node import Operator
@@ -21,6 +21,13 @@ TopicExtractor: TypeAlias = Callable[[Any, Any, RecordMetadata], str]
 ReadAhead: TypeAlias = Callable[[Sequence[RawRecord]], Iterable[tuple[bytes, Any]]]
 # Takes the topic, the key, the value and the partition count. Returns a partition, several, or None for the default partitioner.
 Partitioner: TypeAlias = Callable[[str, Any, Any, int], int | Iterable[int] | None]
+
+
+class ExpectedKeys(NamedTuple):
+    """Each key must be where its source's partitioner puts it among this many tasks. `group` is the first label of its `KeyedInputs`."""
+
+    group: str
+    partition_count: int
 
 
 @dataclass(kw_only=True, eq=False)
@@ -55,6 +62,10 @@ class SourceNode(Node):
     open_read_ahead: Callable[[], ReadAhead | None] | None = None
     # How the topics' producers place keys.
     partitioner: KeyPartitioner = field(default_factory=lambda: partition_of_key)
+    # Whether the program vouches that the producers keep each key in one partition, with a function that it cannot name.
+    is_unchecked: bool = False
+    # Set at the start, for an input whose records reach state by key without a repartition topic.
+    expected_keys: ExpectedKeys | None = None
 
 
 @dataclass(kw_only=True, eq=False)
@@ -72,3 +83,5 @@ class SinkNode(Node):
     partitioner: Partitioner | None = None
     # Replaces the default partitioner for a repartition topic that is joined with an input topic.
     key_partitioner: KeyPartitioner | None = None
+    # Whether `partitioner` returns each record to the task that has requested it, wherever its key belongs.
+    is_reply: bool = False

@@ -59,6 +59,8 @@ class Topology:
         self.copartitioned_sources: list[frozenset[str]] = []
         # The stores and repartition topics that `edits.renaming` has renamed, by the generated names that the operators still use.
         self.deployed_names: dict[str, str] = {}
+        # The sources that `topology.realignment` has given a repartition topic.
+        self.realigned_sources: set[str] = set()
         # Called whenever a window or a join drops a late record.
         self.on_late: Callable[[], object] | None = None
 

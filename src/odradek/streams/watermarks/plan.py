@@ -9,6 +9,7 @@ from typing import final
 
 from odradek.streams.processors.stream_time import time_key
 from odradek.streams.stores.expiring import ExpiringSpec
+from odradek.streams.stores.realign_buffer import RealignBufferSpec
 from odradek.streams.topology.nodes import ProcessorNode, SinkNode, SourceNode
 from odradek.streams.topology.topology import Topology
 
@@ -75,6 +76,11 @@ class WatermarkPlan:
         self.needed = set[str]().union(*upstreams)
         self.sinks = {sink for source in self.needed for sink in self.writers.get(source, ())}
         self.groups = [self._group(nodes, members.values()) for nodes in members.values()]
+        waiting = [topology.stores.get(name) for name in members] + [
+            one for one in topology.stores.values() if isinstance(one, ExpiringSpec)
+        ]
+        # Whether time only orders realigned inputs. That waits for the records that exist, but not for a slow producer.
+        self.only_realigns = bool(waiting) and all(isinstance(spec, RealignBufferSpec) for spec in waiting)
         # For each source of input topics, the sources whose records meet its own: in the same task, and across repartition topics.
         self.local_peers: dict[str, set[str]] = {}
         self.remote_peers: dict[str, set[str]] = {}

@@ -53,6 +53,8 @@ class TaskProgress:
         self.backlog_time = NOT_STARTED
         self._task, self._plan, self._propagation = task, plan, Propagation(task, plan)
         self._idle_ms, self._timeout_ms, self._lead_max = settings[IDLE_PARTITION_MS], settings[IDLE_TIMEOUT_MS], settings[MAX_LEAD_RECORDS]
+        if plan.only_realigns and IDLE_PARTITION_MS.name not in settings.given:
+            self._idle_ms = 0
         nodes = {one: task.sub_topology.source_for(one.topic, task.topology) for one in sorted(partitions)}
         sources = {one: node.name for one, node in nodes.items() if node is not None and node.name in plan.needed}
         self._repartitioned = {one: _Repartitioned(name) for one, name in sources.items() if name in plan.writers}

@@ -6,7 +6,7 @@ import logging
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final, final
 
-from odradek.client import AdminClient, CommitFailed, OffsetAndMetadata, OperationTimedOut, TopicPartition, partition_of_key
+from odradek.client import AdminClient, ClientError, CommitFailed, OffsetAndMetadata, OperationTimedOut, TopicPartition, partition_of_key
 from odradek.client.admin.any_type import describe_groups
 from odradek.client.admin.core.offset_calls import Committed
 from odradek.services.core.offset_values import value_name
@@ -15,6 +15,7 @@ from odradek.streams.assignment.topology_change import Incompatibility, Incompat
 from odradek.streams.edits.deployed import LOST_INPUT, Deployed
 from odradek.streams.edits.manifest import SUMMARY_PREFIX, manifest_key
 from odradek.streams.edits.verdicts import DELETED_CHANGELOG, INCOMPATIBLE, NEW, Comparison, Move
+from odradek.streams.runtime.checks.input_placement import InputPlacement
 from odradek.streams.runtime.checks.key_placement import has_misplaced_key
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.group.topology_topics import subtopology_topics
@@ -30,6 +31,12 @@ log = logging.getLogger("odradek.streams")
 REMEDY: Final = "undo that, or reset the application with `odradek streams rebuild`"
 
 
+class MembersRunning(ClientError):
+    """The start has to wait until the other members have left the group."""
+
+    retriable = True
+
+
 @final
 class DeploymentCheck:
     """The methods raise ClientError. They need no permission that the application does not need anyway."""
@@ -43,10 +50,14 @@ class DeploymentCheck:
 
     async def compare_stores(self) -> Comparison:
         """Compare the manifests. Like the other comparisons, this changes nothing."""
-        return Comparison(self._program, self._settings, await self._read())
+        deployed = await self._read()
+        return Comparison(self._placement(deployed).as_deployed(), self._settings, deployed)
 
-    async def _compare_with_input(self) -> Comparison:
-        comparison = await self.compare_stores()
+    def _placement(self, deployed: Deployed) -> InputPlacement:
+        return InputPlacement(self._program, self._clients, self._admin, deployed, self.committed)
+
+    async def _compare_with_input(self, deployed: Deployed, topology: Topology) -> Comparison:
+        comparison = Comparison(topology, self._settings, deployed)
         for move in comparison.moves:
             if comparison.verdicts[move.holder.name].status != INCOMPATIBLE and (topic := await self._misplaced_input(comparison, move)):
                 comparison.verdicts[move.holder.name].reject(
@@ -56,7 +67,14 @@ class DeploymentCheck:
 
     async def compare_with_topics(self) -> Comparison:
         """Find all that would prevent a start, including what a worker finds when it prepares the internal topics."""
-        comparison = await self._compare_with_input()
+        deployed, placement_problem = await self._read(), None
+        try:
+            topology = (await self._placement(deployed).decide(())).topology
+        except IncompatibleTopology as error:
+            topology, placement_problem = self._program, str(error)
+        comparison = await self._compare_with_input(deployed, topology)
+        if placement_problem is not None:
+            comparison.reject_application(placement_problem)
         topics = self._internal_topics(comparison)
         try:
             layout, reasons = await topics.find_problems()
@@ -78,22 +96,27 @@ class DeploymentCheck:
             )
         return comparison
 
-    async def prepare_start(self) -> Topology:
-        """Return the topology with the deployed names. Raises IncompatibleTopology."""
-        comparison = await self._compare_with_input()
-        if comparison.deployed.is_rebuilding:
+    async def prepare_start(self, suspects: Collection[str] = ()) -> Topology:
+        """Return the topology with the deployed names and placements; see `InputPlacement.decide`. Raises IncompatibleTopology."""
+        deployed = await self._read()
+        if deployed.is_rebuilding:
             raise IncompatibleTopology("a rebuild was interrupted while it deleted the state; run `odradek streams rebuild` again")
+        placed = await self._placement(deployed).decide(suspects)
+        if placed.needs_empty_group:
+            await self._check_group_is_empty()
+        comparison = await self._compare_with_input(deployed, placed.topology)
         for reason in comparison.problems():
             report_incompatibility(f"{reason}; {REMEDY}", self._settings)
         if comparison.moves:
             await self._internal_topics(comparison).prepare()
             await self._carry_over(comparison)
         values = self._clients.environment.offset_values
-        values.update(comparison.unlogged_partition_counts())
+        values.update(placed.values | comparison.unlogged_partition_counts())
+        for level, message, details in placed.notes:
+            log.log(level, message, extra=details)
         # On a first start, another worker can have written to a changelog before its first commit.
         if (lost := comparison.lost_inputs()) and not await self._has_members():
             values.update({value_name(LOST_INPUT, topic): 1 for topic in lost})
-        deployed = comparison.deployed
         for name, verdict in comparison.verdicts.items():
             # The tasks report the notes about the stores that they have committed.
             is_added = not deployed.partitions_with(name) and any(deployed.values.values())
@@ -109,6 +132,14 @@ class DeploymentCheck:
         for name, deployed_name in comparison.topology.deployed_names.items():
             log.info("an unnamed store or topic keeps its deployed name", extra={"generated": name, "deployed": deployed_name})
         return comparison.topology
+
+    async def _check_group_is_empty(self) -> None:
+        """The decision must also cover the last commits of the members that have left."""
+        if await self._has_members() or self.committed != await offsets_of_application(self._admin, self._settings.application_id):
+            raise MembersRunning(
+                f"the input of {self._settings.application_id} has keys in other partitions than its running instances expect; "
+                "stop all of them, and then start the application again"
+            )
 
     async def _has_other_group_topology(self, parts: Sequence[SubtopologyTopics]) -> bool:
         group_id = self._settings.application_id
@@ -152,7 +183,9 @@ class DeploymentCheck:
         # A repartition topic adopts the partitioner of an input that it is joined with.
         sources = [move.holder.part.source_for(topic, comparison.topology) for topic in move.holder.part.repartition_sources]
         partitioner = next((source.partitioner for source in sources if source is not None), partition_of_key)
-        for topic in sorted(move.inputs):
+        # `InputPlacement` has compared every key that a realigned input has contributed to the state.
+        realigned = [source for source in move.holder.inputs if source.name in comparison.topology.realigned_sources]
+        for topic in sorted(move.inputs - comparison.deployed.topics_of(realigned)):
             count = comparison.deployed.partition_counts.get(topic, 0)
             if await has_misplaced_key(self._clients, self._admin, topic, count, partitioner):
                 return topic

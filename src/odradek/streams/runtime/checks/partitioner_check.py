@@ -1,4 +1,7 @@
-"""Warns once if sampled keys are not where their source's partitioner puts them, or if merged topics place keys differently."""
+"""Warns once if sampled keys are not where their source's partitioner puts them, or if merged topics place keys differently.
+
+This covers only what `GrowthGuard` cannot enforce: SQL's queries, custom processors, and keys that the program places itself.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +32,7 @@ class PartitionerCheck:
     async def watch(self, part: SubTopology, partitions: Collection[TopicPartition]) -> None:
         """Look up the partition counts of a task's input. Raises ClientError."""
         for topic, _ in sorted(partitions):
-            if depends_on_partitioner(part, topic) and (source := part.source_for(topic, self._topology)):
+            if depends_on_partitioner(part, topic) and (source := part.source_for(topic, self._topology)) and not source.is_unchecked:
                 self._watched[topic] = source, await self._consumer.partition_count(topic)
         for topics, node in merged_inputs(self._topology, part, {one.topic for one in partitions}).items():
             counts = {topic: await self._consumer.partition_count(topic) for topic in topics}

@@ -1,0 +1,23 @@
+"""The buffer in which the records of realigned inputs wait for their turn."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from odradek.streams.stores.grace_buffer import GraceBuffer, GraceBufferSpec
+from odradek.streams.stores.store import StoreContext
+
+
+@dataclass(kw_only=True, eq=False)
+class RealignBufferSpec(GraceBufferSpec):
+    def open(self, context: StoreContext) -> RealignBuffer:
+        return RealignBuffer(self, context)
+
+
+class RealignBuffer(GraceBuffer):
+    """The key of an entry names its input. `receivers` has the function that passes on the entries of each input."""
+
+    def __init__(self, spec: GraceBufferSpec, context: StoreContext) -> None:
+        super().__init__(spec, context)
+        self.receivers: dict[bytes, Callable[[bytes], None]] = {}
