@@ -167,7 +167,7 @@ async def test_windows_sessions_versions_and_metrics(kafka, monkeypatch):
 async def test_typed_keys_global_stores_and_invalid_queries(kafka):
     http = Http()
     app = kafka.app(http.settings)
-    app.table(kafka.source, "accounts", key=int, value=Account)
+    app.table(kafka.source, "accounts", key=int, value=Account, partitioner="unchecked")
     app.global_table(kafka.sink, "rates", value=str)
     await kafka.create(2)
     key = (12345678).to_bytes(8)

@@ -18,6 +18,7 @@ def resident_bytes(value):
 if __name__ == "__main__":
     application_id, source, sink, settings = sys.argv[1:]
     app = Streams(application_id, json.loads(settings))
-    table = app.stream(source).group_by_key().aggregate(bytes, lambda value, old: value * VALUE_BYTES, "large", value=bytes)
+    records = app.stream(source, partitioner="unchecked")
+    table = records.group_by_key().aggregate(bytes, lambda value, old: value * VALUE_BYTES, "large", value=bytes)
     table.to_stream().map_values(resident_bytes).to(sink, value=str)
     app.run()

@@ -210,6 +210,8 @@ class Worker:
                 await self._check_access(admin)
             await self._membership.start()
             await positions.open()
+            if self._clients.environment.compares_program:
+                await create_table_outputs(admin, self._settings, self.topology)
             await check_sinks(admin, self._settings, self.topology)
             if self._clients.environment.uses_threads:
                 guard = StallGuard(self._clients, self._membership, self._current.interrupt)
@@ -262,7 +264,6 @@ class Worker:
 
     async def _check_access(self, admin: AdminClient) -> None:
         """A worker that cannot commit must not join the group, where it would take tasks from the others."""
-        await create_table_outputs(admin, self._settings, self.topology)
         await check_topic_access(admin, self.topology, self._settings)
         try:
             if self._settings.is_exactly_once:

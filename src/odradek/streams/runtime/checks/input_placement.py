@@ -97,7 +97,9 @@ class InputPlacement:
             if placement.is_realigned:
                 topic = self._program.application_id + "-" + realigned_topic(group.labels[0], placement.partitioner)
                 placed.needs_empty_group |= topic not in self._deployed.committed_topics
-            placements.append((group, placement))
+            # A single task has all keys, unless a pattern matches a larger topic later.
+            if placement.is_realigned or count != 1 or any(source.pattern for source in group.inputs):
+                placements.append((group, placement))
         if placements:
             placed.topology = placed_topology(self._program, placements)
         return placed
