@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 
 from odradek.cli.streams.rebuild_steps import Rebuild
-from odradek.client import TopicPartition
+from odradek.client import TopicPartition, partition_of_key
+from odradek.streams.assignment.partitions import PartitionCountChanged
 from odradek.streams.assignment.topology_change import IncompatibleTopology
 from odradek.streams.errors import PositionLost
 from odradek.streams.query import LocalStore
@@ -146,10 +147,31 @@ def test_interrupted_rebuild_prevents_a_start_and_can_be_repeated(revenue, monke
 
 
 def test_new_repartition_is_rejected_if_the_keys_were_in_other_partitions(revenue):
+    revenue.edit('orders = app.stream("orders", value=dict, partitioner="unchecked")')
     revenue.order(1, 2, partitions=[0, 1])
     revenue.total(100)
     revenue.edit('orders = app.stream("orders", value=dict).map(lambda key, order: (key, order))')
     assert "puts keys into other partitions" in run_line("odradek streams check revenue.py").out
+
+
+@pytest.mark.parametrize("command", ["reset", "rebuild"])
+def test_key_that_moved_when_its_topic_grew_has_one_total_after_the_advised_command(revenue, command):
+    count = next(count for count in itertools.count(3) if partition_of_key(b"anna", count) != partition_of_key(b"anna", 2))
+    revenue.text = revenue.text.replace(".windowed_by(windows)", "")
+    revenue.edit()
+    revenue.total(100)
+    revenue.call("add_partitions", {revenue.source: count})
+    with pytest.raises(PartitionCountChanged, match=f"odradek streams {command}"):
+        revenue.total(20)
+    ran = run_line(f"odradek streams {command} revenue.py --yes")
+    assert ran.code == 0, ran.err
+
+    async def has_whole_total(instance):
+        await until(lambda: LocalStore(instance, "totals").get("anna"), accept=lambda total: total == 123)
+
+    revenue.total(3, then=has_whole_total)
+    assert run_line("odradek streams check revenue.py --strict").code == 0
+    assert run_line("odradek streams reset revenue.py --dry-run").out.count("-realigned-") == 2
 
 
 def test_store_behind_a_shifted_repartition_topic_is_found_by_queries_and_by_a_reset(revenue):

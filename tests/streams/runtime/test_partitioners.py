@@ -8,12 +8,12 @@ import confluent_kafka
 import pytest
 
 from odradek.client import partition_of_key
-from odradek.streams import minutes
+from odradek.streams import minutes, tumbling
 from odradek.streams.assignment.topology_change import IncompatibleTopology
 from odradek.streams.query import LocalStore
 from odradek.streams.runtime.positions.offset_metadata import decode_offset_metadata
 from tests.sampling import random_seed
-from tests.streams.runtime.harness import DEFAULTS, in_loop, roles, warnings
+from tests.streams.runtime.harness import DEFAULTS, counter, in_loop, roles, warnings
 from tests.support.polling import until
 
 COUNT = 3
@@ -125,6 +125,44 @@ async def test_join_keeps_its_table_when_another_producer_appears_later(kafka, f
     await write(kafka, kafka.source, first, once_each("c", 4))
     async with pricing(kafka, **options).start():
         assert Counter(await kafka.values(3 * len(KEYS))) == expected | {"c new": 8, "c old": 4}
+
+
+@in_loop
+async def test_windows_of_a_realigned_backlog_are_complete_after_stops_without_a_commit(kafka):
+    rng = random.Random(random_seed())
+    await kafka.create(COUNT)
+    rows = [(rng.choice(KEYS), "x", START_MS + 100 * number) for number in range(3_000)]
+    await write(kafka, kafka.source, "mixed", [*rows, ("last", "x", rows[-1][2] + 60_000)], rng)
+    expected = Counter((key, time_ms - time_ms % 10_000) for key, _, time_ms in rows)
+
+    def application():
+        app = kafka.app(DEFAULTS | {"watermark.idle.partition.ms": 0, "watermark.interval.ms": 100})
+        windows = app.stream(kafka.source).group_by_key().windowed_by(tumbling(10_000, grace=0), emit="close")
+        windows.count("totals").to_stream().map(lambda window, count: (window.key, f"{window.start} {count}")).to(kafka.sink)
+        return app
+
+    for _ in range(2):
+        async with application().start() as instance:
+            await until(lambda instance=instance: counter(instance, "commits"), accept=lambda count: count >= 2)
+            await instance.close(timeout_s=0)
+    async with application().start():
+        records = await kafka.read(len(expected))
+    found = [(record.key.decode(), *map(int, record.value.split())) for record in records]
+    assert sorted(found) == sorted((*window, count) for window, count in expected.items())
+
+
+@in_loop
+async def test_stateless_application_can_gain_an_aggregation_of_mixed_input(kafka):
+    await kafka.create(COUNT, copies := f"copies.{kafka.name}")
+    await write(kafka, kafka.source, "mixed", once_each("x", 0), random.Random(1))
+    app = kafka.app(DEFAULTS)
+    app.stream(kafka.source).to(copies)
+    async with app.start():
+        await kafka.read(len(KEYS), copies)
+    for partitioner in ("murmur2", "crc32"):
+        await write(kafka, kafka.source, partitioner, once_each("x", 1))
+    async with counting(kafka).start():
+        assert await kafka.counts(2 * len(KEYS)) == dict.fromkeys(KEYS, 2)
 
 
 @in_loop

@@ -26,6 +26,7 @@ from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.group.topology_topics import subtopology_topics
 from odradek.streams.runtime.positions.offset_metadata import decode_offset_metadata
 from odradek.streams.settings import GROUP_PROTOCOL
+from odradek.streams.stores.signatures import SIGNATURE_PREFIX
 from odradek.streams.topology.key_partitioners import KEY_PARTITIONERS
 from odradek.streams.topology.keyed_inputs import DECLARED, PARTITIONER_NAMES, KeyedInputs, keyed_inputs
 from odradek.streams.topology.nodes import SourceNode
@@ -79,7 +80,7 @@ class InputPlacement:
         for group in self._groups:
             if realigned := self._realigned(group):
                 placements.append((group, realigned))
-            elif recorded := self._recorded(group):
+            elif recorded := self._recorded(group, group.labels):
                 placements.append((group, Placement(min(recorded), self._task_count(group))))
         return placed_topology(self._program, placements) if placements else self._program
 
@@ -94,6 +95,10 @@ class InputPlacement:
             placement = self._realigned(group) or Placement(group.declared_name, count)
             if not placement.is_realigned and count > 1 and self._fits_state(group, count):
                 placement = await self._decide_group(group, count, placed, is_suspect=group.labels[0] in suspects)
+            if realigned := self._realigned_topics(group.labels):
+                # An edit can join inputs that were placed separately.
+                direct = [label for label in group.labels if not self._realigned_topics([label])]
+                self._only(group, {*realigned.values(), *self._recorded(group, direct, only_with_state=True)})
             if placement.is_realigned:
                 topic = self._program.application_id + "-" + realigned_topic(group.labels[0], placement.partitioner)
                 placed.needs_empty_group |= topic not in self._deployed.committed_topics
@@ -106,11 +111,11 @@ class InputPlacement:
 
     async def _decide_group(self, group: KeyedInputs, count: int, placed: PlacedProgram, *, is_suspect: bool) -> Placement:
         processed, waiting = await self._offsets(group, is_suspect=is_suspect)
-        has_state, recorded = self._has_state(group), self._recorded(group)
+        has_state, recorded = self._has_state(group), self._recorded(group, group.labels)
         candidates = list(KEY_PARTITIONERS) if group.declared_name == "murmur2" else [group.declared_name]
         is_proven = True
         if has_state and recorded:
-            candidates = [self._only(group, self._recorded(group, only_with_state=True) or recorded)]
+            candidates = [self._only(group, self._recorded(group, group.labels, only_with_state=True) or recorded)]
         elif has_state:
             # An earlier release or Java has computed the state, and has used the declared partitioner for its repartition topics.
             earlier = await self._read(group, count, [group.declared_name] if group.writers else candidates, processed)
@@ -203,16 +208,20 @@ class InputPlacement:
         return len(group.inputs) + len(group.repartitioned) > 1
 
     def _realigned(self, group: KeyedInputs) -> Placement | None:
-        counts, prefix = self._deployed.partition_counts, f"{self._program.application_id}-"
-        topics = {prefix + realigned_topic(label, name): name for label in group.labels for name in PARTITIONER_NAMES}
-        if not (existing := sorted(topics.keys() & counts.keys())):
+        if not (topics := self._realigned_topics(group.labels)):
             return None
-        return Placement(topics[existing[0]], counts[existing[0]], is_realigned=True)
+        return Placement(topics[min(topics)], self._deployed.partition_counts[min(topics)], is_realigned=True)
 
-    def _recorded(self, group: KeyedInputs, *, only_with_state: bool = False) -> set[str]:
+    def _realigned_topics(self, labels: Collection[str]) -> dict[str, str]:
+        """The existing ones, each with its partitioner."""
+        prefix = f"{self._program.application_id}-"
+        topics = {prefix + realigned_topic(label, name): name for label in labels for name in PARTITIONER_NAMES}
+        return {topic: name for topic, name in topics.items() if topic in self._deployed.partition_counts}
+
+    def _recorded(self, group: KeyedInputs, labels: Collection[str], *, only_with_state: bool = False) -> set[str]:
         deployed, topics = self._deployed, self._all_topics(group)
         partitions = [one for one in deployed.values if one.topic in topics and (deployed.offsets[one] or not only_with_state)]
-        names = [value_name(_PLACED, label) for label in group.labels]
+        names = [value_name(_PLACED, label) for label in labels]
         return {PARTITIONER_NAMES[deployed.values[one][name]] for one in partitions for name in names if name in deployed.values[one]}
 
     def _only(self, group: KeyedInputs, recorded: set[str]) -> str:
@@ -226,11 +235,12 @@ class InputPlacement:
         return min(recorded)
 
     def _has_state(self, group: KeyedInputs) -> bool:
-        """Offsets without values are those that a reset has set."""
+        """A task commits a signature for each of its stores. Java does not, and a reset removes them."""
         deployed, topics = self._deployed, self._all_topics(group)
         internal = [deployed.changelog(store) for store in group.part.stores]
         internal += [self._program.topic_name(source.topics[0]) for source in group.repartitioned]
-        has_processed = any(offset and deployed.values[one] for one, offset in deployed.offsets.items() if one.topic in topics)
+        started = [deployed.values[one] for one, offset in deployed.offsets.items() if offset and one.topic in topics]
+        has_processed = any(name.startswith((SIGNATURE_PREFIX, _PLACED)) for values in started for name in values)
         return has_processed or any(map(deployed.has_records, internal))
 
     def _task_count(self, group: KeyedInputs) -> int:
