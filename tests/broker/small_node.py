@@ -23,6 +23,7 @@ from odradek.broker.fetch.path import FetchParts, FetchPath
 from odradek.broker.fetch.remote_fetch import RemoteFetches
 from odradek.broker.fetch.remote_times import RemoteTimes
 from odradek.broker.fetch.sessions import FetchSessionCache
+from odradek.broker.logs.disk_pool import run_in_pool
 from odradek.broker.logs.replica_moves import ReplicaMoves
 from odradek.broker.metrics.client_telemetry import ClientTelemetry
 from odradek.broker.node import Node
@@ -129,7 +130,7 @@ class SmallNode:
         self.slices = Slices()
         self.pool = InlineExecutor()
         self.partitions = PartitionRegistry(NODE_ID, self.logs, self.purgatory, self._configuration_of)
-        self.deferred_logs = DeferredLogs(self.partitions)
+        self.deferred_logs = DeferredLogs(self.partitions, lambda: run_in_pool(self.logs.forget_former_logs(), self.pool))
         # No replica moves here: there is one directory, and nobody to do the work.
         self.moves = ReplicaMoves(self.logs, self.partitions, self.pool, cast(Tasks, None), lambda: 0)
         self.fetch_sessions = FetchSessionCache(self.clock, random.Random(7))

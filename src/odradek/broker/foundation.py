@@ -15,6 +15,7 @@ from odradek.broker.access.permissions import Access
 from odradek.broker.cluster_view.auto_topic_creation import AutoTopicCreation
 from odradek.broker.cluster_view.client_endpoints import ClientEndpoints, fixed_endpoints
 from odradek.broker.configs.dynamic import DynamicConfiguration
+from odradek.broker.logs.disk_pool import run_in_pool
 from odradek.broker.logs.space_watch import SpaceWatch
 from odradek.broker.node import Node
 from odradek.broker.quorum.assembly import Resources, broker_lifecycle, controller_driver, controller_registration
@@ -95,7 +96,7 @@ def lay_foundation(
         metadata=publisher,
         configuration=configuration,
         partitions=partitions,
-        deferred_logs=DeferredLogs(partitions),
+        deferred_logs=DeferredLogs(partitions, lambda: run_in_pool(logs.forget_former_logs(), resources.pool)),
         logs=logs,
         controller=link,
         quorum=controller.raft,

@@ -31,10 +31,11 @@ class Rounds:
         self.turn = turn or Turn(lambda callback: None)
         self.disk = ManualExecutor()
         loop = asyncio.get_running_loop()
-        self.commit = GroupCommit(self.turn, node.purgatory, Workers(loop, loop, lambda: False, 0, self.disk))
+        workers = Workers(loop, loop, lambda: False, 0, self.disk)
+        self.commit = GroupCommit(self.turn, node.purgatory, workers)
         self.commit.drive(node.logs, node.partitions)
-        for disk in self.commit.disks:
-            disk._pool.executor = self.disk
+        for pool in workers.pools:
+            pool.executor = self.disk
         self.turn.after_hooks = self.commit.begin_rounds
 
     @property

@@ -6,7 +6,6 @@ from types import SimpleNamespace
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import Uuid
-from odradek.broker.replicas.deferred_logs import DeferredLogs
 from odradek.broker.replicas.followers import FollowerWatch
 from odradek.broker.replicas.in_sync_proposals import INTERVAL_S, InSyncProposals
 from odradek.broker.replicas.registry import LOGS_PER_TURN_MAX, PartitionRegistry
@@ -28,7 +27,7 @@ def with_deferred_logs(scenario):
     node.create_topic("first")
 
     async def run():
-        deferred = DeferredLogs(node.partitions)
+        deferred = node.deferred_logs
         task = asyncio.ensure_future(deferred.run())
         await asyncio.sleep(0)
         await scenario(node, deferred, task)

@@ -10,6 +10,7 @@ from odradek.base.errors import StorageFailure
 from odradek.base.identifiers import TopicPartition, Uuid
 from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.storage.directories.checkpoints import Checkpoint
+from odradek.storage.files.disk_steps import next_call
 from odradek.storage.journal.backlog import LOG_BYTES_MAX
 from tests.sampling import random_seed
 from tests.simulator.machine.disk import CAPACITY_BYTES_DEFAULT, CrashKind, MachineCrashed
@@ -34,7 +35,9 @@ class Expected:
 
 
 class History:
-    def __init__(self, seed):
+    def __init__(self, seed, *, has_threads=False):
+        """With `has_threads`, other steps run between the syncs of a truncation, and between those that forget the deleted logs."""
+        self.has_threads = has_threads
         self.rng = rng = random.Random(seed)
         configuration = LogConfiguration(segment_bytes=rng.choice((300, 3_000, 1 << 30)))
         self.node = JournaledNode(rng.choice((("/data",), ("/one", "/two"))), configuration)
@@ -50,6 +53,8 @@ class History:
         }
         rare = (self.append_large, self.truncate, self.restart_log, self.delete, self.move, self.flush, self.delete_records)
         self.steps |= {step: rng.choice((0, 0.5, 2)) for step in (*rare, self.fill_disk, self.switch_caching)}
+        if has_threads:
+            self.steps |= {self.run_call: 12, self.forget_former_logs: 1, self.write_checkpoints: 1}
 
     def run(self):
         for _ in range(LIVES):
@@ -59,10 +64,12 @@ class History:
 
     def live(self):
         rng = self.rng
-        self.rounds, self.retirements = {}, {}
+        self.rounds, self.retirements, self.calls = {}, {}, []
         with suppress(MachineCrashed):
             self.node.start(CrashBefore(rng.choice((rng.randrange(150), rng.randrange(600), 10**9)), written_ratio=rng.random()))
             self.check_recovered()
+            for journal in self.node.journals:
+                journal.backlog.submit_call = lambda call, on_done: self.calls.append((call, on_done))
             for step in rng.choices(list(self.steps), list(self.steps.values()), k=rng.randrange(STEPS_PER_LIFE_MAX)):
                 with suppress(StorageFailure):
                     step(rng.choice(PARTITIONS), rng.choice(self.node.journals))
@@ -107,8 +114,33 @@ class History:
         held = self.node.logs.get(partition)
         if held is None or partition not in self.expected:
             raise StorageFailure("there is no such log")
+        if held.is_truncating and self.rng.random() < 0.9:
+            raise StorageFailure("a follower waits for the truncation")
         held.finish_cut()
         return held
+
+    def run_call(self, partition, journal):
+        if self.calls:
+            call, on_done = self.calls.pop(self.rng.randrange(len(self.calls)))
+            try:
+                call()
+            except (OSError, StorageFailure) as error:
+                on_done(error)
+            else:
+                on_done(None)
+
+    def forget_former_logs(self, partition, journal):
+        def advance(error):
+            call = next_call(steps, error)
+            if call is not None:
+                self.calls.append((call, advance))
+
+        steps = self.node.logs.forget_former_logs()
+        advance(None)
+
+    def write_checkpoints(self, partition, journal):
+        for checkpoint in Checkpoint:
+            self.node.logs.checkpoints.write(checkpoint)
 
     def create(self, partition, journal):
         if self.node.logs.get(partition) is None:
@@ -140,13 +172,13 @@ class History:
         held = self.log(partition)
         offset = self.rng.randint(max(held.log_start_offset, held.log_end_offset - 8), held.log_end_offset)
         self.forget_from(partition, offset)
-        held.truncate_to(offset)
+        held.truncate_to(offset, is_waiting=not self.has_threads)
 
     def restart_log(self, partition, journal):
         held = self.log(partition)
         self.forget_from(partition, 0)
         offset = self.expected[partition].log_start = self.rng.randint(0, held.log_end_offset + 5)
-        held.truncate_fully_and_start_at(offset)
+        held.truncate_fully_and_start_at(offset, is_waiting=not self.has_threads)
 
     def forget_from(self, partition, offset):
         expected = self.expected[partition]
@@ -242,7 +274,7 @@ def test_many_more_histories():
 def run_histories(first_seed, count):
     for seed in range(first_seed, first_seed + count):
         try:
-            History(seed).run()
+            History(seed, has_threads=seed % 2 == 0).run()
         except Exception as error:
             error.add_note(f"seed {seed}")
             raise

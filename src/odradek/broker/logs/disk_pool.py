@@ -9,11 +9,13 @@ fetches. Queuing after the flushes, cold reads and coordinator loads of a coloca
 
 from __future__ import annotations
 
+import asyncio
 import threading
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Executor, ThreadPoolExecutor
 from typing import Final
 
 from odradek.base.errors import StartRefused
+from odradek.storage.files.disk_steps import DiskSteps, error_of, next_call
 
 # More would only queue at the same disk.
 POOL_THREADS: Final = 4
@@ -40,3 +42,11 @@ def disk_pool(threads: int = POOL_THREADS) -> ThreadPoolExecutor:
             f"cannot start {threads} disk threads: {error}; raise the user's process limit (ulimit -u, TasksMax=)"
         ) from error
     return pool
+
+
+async def run_in_pool(steps: DiskSteps, pool: Executor) -> None:
+    """Run all steps, whose calls wait for the disk in `pool`."""
+    loop = asyncio.get_running_loop()
+    call = next_call(steps)
+    while call is not None:
+        call = next_call(steps, await loop.run_in_executor(pool, error_of, call))

@@ -12,14 +12,16 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
+from functools import partial
 from typing import Final, final
 
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.replicas.registry import PartitionRegistry
 from odradek.broker.requests.purgatory import Purgatory
 from odradek.net.turn import Turn
-from odradek.net.workers import WorkerPool, Workers
+from odradek.net.workers import OnDone, WorkerPool, Workers
 from odradek.storage.directories.log_directories import LogDirectories
+from odradek.storage.files.disk_steps import DiskCall
 from odradek.storage.files.disk_threads import DiskThread
 from odradek.storage.journal.journal import Journal
 from odradek.storage.journal.round import Round
@@ -29,6 +31,8 @@ log = logging.getLogger(__name__)
 # The pause after a second round in a row has lacked disk space or file descriptors.
 RETRY_S: Final = 0.1
 START_POLL_S: Final = 0.005
+# After a failover, many logs are truncated together, and their syncs can share the commits of the file system.
+TRUNCATION_THREADS: Final = 4
 
 
 @final
@@ -108,19 +112,34 @@ class GroupCommit:
         self._workers = workers
         self._partitions: PartitionRegistry | None = None
         self._after_round: list[Callable[[], None]] = []
+        self._is_stopped = False
         self.disks: list[DiskRounds] = []
 
     def drive(self, logs: LogDirectories, partitions: PartitionRegistry) -> None:
         """Make the logs that are opened from now on wait for their journals. Rounds run after `start`."""
         self._partitions = partitions
         for number, journal in enumerate(logs.journals.values()):
-            pool = self._workers.add_pool(f"journal-{number}", 1)
-            pool.thread_type = DiskThread
-            health = journal.directory.health
-            if pool.executor is not None and health is not None:
-                pool.executor = health.write_threads
+            pool = self._disk_pool(journal, f"journal-{number}", 1)
+            truncation_pool = self._disk_pool(journal, f"truncation-{number}", TRUNCATION_THREADS)
             journal.backlog.on_waiting = self._turn.request_end
+            journal.backlog.submit_call = partial(self._submit, truncation_pool)
             self.disks.append(DiskRounds(journal, logs, pool, self._turn, self._complete))
+
+    def _disk_pool(self, journal: Journal, name: str, size: int) -> WorkerPool:
+        pool = self._workers.add_pool(name, size)
+        pool.thread_type = DiskThread
+        health = journal.directory.health
+        if pool.executor is not None and health is not None:
+            pool.executor = health.write_threads
+        return pool
+
+    def _submit(self, pool: WorkerPool, call: DiskCall, on_done: OnDone) -> None:
+        pool.submit(call, partial(self._end_call, on_done))
+
+    def _end_call(self, on_done: OnDone, error: BaseException | None) -> None:
+        # Other threads close the logs after the stop, and finish their truncations.
+        if not self._is_stopped:
+            on_done(error)
 
     async def start(self) -> None:
         """Start the rounds, and wait for the first of each directory, which syncs what recovery has found."""
@@ -131,6 +150,7 @@ class GroupCommit:
             await asyncio.sleep(START_POLL_S)
 
     def stop(self) -> None:
+        self._is_stopped = True
         for disk in self.disks:
             disk.stop()
 

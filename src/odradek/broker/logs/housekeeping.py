@@ -20,6 +20,7 @@ from odradek.base.clock import Clock
 from odradek.base.errors import CorruptRecords, StorageFailure
 from odradek.base.quick_dataclass import dataclass
 from odradek.broker.configs.dynamic import DynamicConfiguration
+from odradek.broker.logs.disk_pool import run_in_pool
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.replicas.registry import PartitionRegistry
 from odradek.config.broker.table import (
@@ -382,9 +383,7 @@ class LogHousekeeping:
 
     async def _forget_gone_logs(self) -> None:
         """Rewrite the checkpoints that still list deleted logs, so that recreating a topic does not have to wait for the disk."""
-        for checkpoint in Checkpoint:
-            if self._logs.checkpoints.names_gone_logs(checkpoint):
-                await self._write_checkpoint(checkpoint)
+        await run_in_pool(self._logs.checkpoints.forget_gone(), self._pool)
 
     async def _write_checkpoint(self, checkpoint: Checkpoint) -> None:
         work = self._logs.checkpoints.begin(checkpoint)

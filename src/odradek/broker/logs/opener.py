@@ -20,6 +20,7 @@ from dataclasses import field
 
 from odradek.base.clock import Clock
 from odradek.base.quick_dataclass import dataclass
+from odradek.broker.logs.disk_pool import run_in_pool
 from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.storage.directories.log_directories import LogDirectories
 from odradek.storage.recovery.progress import RecoveryProgress
@@ -67,7 +68,7 @@ class LogOpener:
             StartRefused: two directories hold the same partition.
             BaseExceptionGroup: a log is in a state that this release cannot open.
         """
-        await self._read_journals()
+        await run_in_pool(self._logs.read_journals(), self._pool)
         self._openings = self._logs.begin_opening(configuration_of)
         async with asyncio.TaskGroup() as tasks:
             background = [tasks.create_task(self._watch(stop)), tasks.create_task(self._report())]
@@ -85,16 +86,6 @@ class LogOpener:
         if not self._is_interrupted:
             self._logs.end_opening()
         return not self._is_interrupted
-
-    async def _read_journals(self) -> None:
-        self._logs.take_into_use()
-        for directory in self._logs.directories.online():
-            journal = self._logs.journals[directory]
-            try:
-                if not directory.was_clean and journal.has_files_on_disk():
-                    await asyncio.get_running_loop().run_in_executor(self._pool, journal.read)
-            except OSError as error:
-                self._logs.fail(directory, error)
 
     def progress(self) -> RecoveryProgress:
         everything = [found for opening in self._openings for found in opening.logs]

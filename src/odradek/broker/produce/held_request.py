@@ -20,7 +20,7 @@ log = logging.getLogger(__name__)
 
 @final
 class HeldRequest:
-    """A suspended request. Its holder must call `go_on` or `give_up`."""
+    """A suspended request. Its holder must call `go_on`, `start_again` or `give_up`."""
 
     __slots__ = ("_connection", "_data", "_frame", "_held", "_produce", "is_over")
 
@@ -44,13 +44,23 @@ class HeldRequest:
 
     def go_on(self) -> None:
         """Resume the request. It may be suspended again."""
+        self._resume(is_converted=True)
+
+    def start_again(self) -> None:
+        """Like `go_on`, for a request that was suspended before its validation."""
+        self._resume(is_converted=False)
+
+    def _resume(self, *, is_converted: bool) -> None:
         if self.is_over:
             return
         connection = self._connection
         self._release()
         connection.is_blocked = False
         try:
-            self._produce.take_converted(connection, self._frame, self._data)
+            if is_converted:
+                self._produce.take_converted(connection, self._frame, self._data)
+            else:
+                self._produce.take(connection, self._frame, self._data)
         except Exception as error:  # a bug: close only this connection
             self._fail("a produce request could not be processed", error)
 

@@ -24,6 +24,7 @@ Errors are checked in the order of `KafkaApis.handleProduceRequest`, `ReplicaMan
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Final, final
 
 from librt.strings import BytesWriter
@@ -125,6 +126,10 @@ class ProducePath(ProduceStages):
 
     def take(self, connection: FrameConnection, frame: ProduceFrame, data: bytes) -> None:
         """Like `handle`, for a parsed frame. Parts that already have an error code are skipped."""
+        if self._registry.deferred_count > 0 and self._slow_path.awaits_log(frame):
+            held = HeldRequest(connection, frame, data, self)
+            self._registry.after_creation(partial(self._appends.after_responses, held.start_again))
+            return
         now_ms = self._time_of_turn()
         is_to_look_into = False
         for part in frame.parts:

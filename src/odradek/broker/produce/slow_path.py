@@ -53,10 +53,22 @@ class ProduceSlowPath:
         """Return a partition that the registry lacks only because its log is deferred, after creating that log."""
         if not self._partitions.deferred_count:
             return None
+        topic = self._topic_name(frame, part)
+        return None if topic is None else self._partitions.create_for_produce(topic, part.index)
+
+    def awaits_log(self, frame: ProduceFrame) -> bool:
+        """Whether the request needs a deferred log that cannot be created without waiting for the disk."""
+        for part in frame.parts:
+            topic = self._topic_name(frame, part) if part.error_code == 0 else None
+            if topic is not None and self._partitions.is_blocked_for_produce(topic, part.index):
+                return True
+        return False
+
+    def _topic_name(self, frame: ProduceFrame, part: ProducedPart) -> str | None:
         if frame.version < PRODUCE_TOPIC_ID_SINCE:
-            return self._partitions.create_for_produce(part.topic.decode(), part.index)
+            return part.topic.decode(errors="replace")
         topic = self._metadata.image.topics.by_id.get(Uuid(part.topic))
-        return None if topic is None else self._partitions.create_for_produce(topic.name, part.index)
+        return None if topic is None else topic.name
 
     def why_absent(self, frame: ProduceFrame, part: ProducedPart) -> int:
         """The error code for a partition that this node does not lead."""

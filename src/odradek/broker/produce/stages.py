@@ -20,6 +20,10 @@ class ProduceStages(FramePath):
     __slots__ = ()
 
     @abstractmethod
+    def take(self, connection: FrameConnection, frame: ProduceFrame, data: bytes) -> None:
+        """Start with a request that has only been parsed."""
+
+    @abstractmethod
     def take_converted(self, connection: FrameConnection, frame: ProduceFrame, data: bytes) -> None:
         """Continue with a request whose batches have been validated and converted."""
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable, Callable
 from typing import final
 
 from odradek.broker.replicas.registry import PartitionRegistry
@@ -12,9 +13,11 @@ from odradek.broker.replicas.registry import PartitionRegistry
 class DeferredLogs:
     """The registry defers logs only while `run` is running."""
 
-    __slots__ = ("_created", "_partitions", "_work")
+    __slots__ = ("_created", "_forget_former_logs", "_partitions", "_work")
 
-    def __init__(self, partitions: PartitionRegistry) -> None:
+    def __init__(self, partitions: PartitionRegistry, forget_former_logs: Callable[[], Awaitable[None]]) -> None:
+        """`forget_former_logs` runs `LogDirectories.forget_former_logs` in a pool."""
+        self._forget_former_logs = forget_former_logs
         self._partitions = partitions
         self._work = asyncio.Event()
         self._created = asyncio.Event()
@@ -27,10 +30,13 @@ class DeferredLogs:
                 self._work.clear()
                 while self._partitions.deferred_count or self._partitions.has_deferred_deletions:
                     await asyncio.sleep(0)
-                    # Deletions come first: a log that reuses a name rewrites the checkpoints, unless an earlier one has done that.
+                    # Deletions come first, so that the logs that reuse their names share one rewrite of the checkpoints.
                     if self._partitions.has_deferred_deletions:
                         self._partitions.delete_deferred()
                         continue
+                    if self._partitions.is_next_blocked:
+                        # If the disk is full, the creation fails and is retried like any other.
+                        await self._forget_former_logs()
                     self._partitions.create_deferred()
                     self._notify()
                 await self._work.wait()

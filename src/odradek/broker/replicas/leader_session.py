@@ -266,7 +266,7 @@ class LeaderSession:
             if partition is None or partition.leader_id != self._leader:
                 self.delay(followed, now_ms)
                 continue
-            if partition.log.tail.has_begun or partition.log.tail.is_sync_pending():
+            if partition.log.tail.has_begun or partition.log.tail.is_sync_pending() or partition.log.is_truncating:
                 # The leader takes the fetch offset for durable.
                 self.hold(followed, now_ms + WRITE_POLL_MS)
                 continue

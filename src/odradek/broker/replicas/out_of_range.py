@@ -34,10 +34,10 @@ async def reset_to_leader(partition: Partition, leader: int, brokers: BrokerPeer
         # Kafka restarts a log that starts past the leader's end at that end, and so skips records that the leader has acknowledged.
         if own.log_end_offset < leader_start or leader_end < own.log_start_offset or partition.starts_after(leader_start):
             log.warning("log was reset to the leader's log start offset", extra={**extra, "begins": leader_start})
-            own.truncate_fully_and_start_at(leader_start)
+            own.truncate_fully_and_start_at(leader_start, is_waiting=False)
         elif leader_end < own.log_end_offset:
             log.warning("log truncated to the leader's log end offset", extra={**extra, "ends": leader_end})
-            own.truncate_to(leader_end)
+            own.truncate_to(leader_end, is_waiting=False)
         else:
             return False
     except StorageFailure as error:

@@ -195,7 +195,8 @@ class Partition:
             StorageFailure: truncating at a gap, or finishing an earlier truncation, failed; the partition cannot be used.
         """
         assert registration.leader_epoch >= self.leader_epoch, "the leader epoch of a partition never decreases"
-        self.log.finish_cut()
+        if registration.leader in (self.node_id, NO_LEADER) or not self.log.is_truncating:
+            self.log.finish_cut()
         is_new_epoch = registration.leader_epoch > self.leader_epoch
         # Until the controller learns of a restart, this node may still be the leader from its previous incarnation.
         is_chosen_anew = is_new_epoch and self.registration is not None

@@ -10,7 +10,8 @@ Creating a log takes about half a millisecond. If an image adds many partitions,
 their clients get NOT_LEADER_OR_FOLLOWER until then, as from an Apache Kafka broker that is still creating them. Producers are the
 exception: a Produce request creates the log that it needs (`create_for_produce`).
 
-The partitions of a deleted topic stop serving immediately, but the renaming of their logs is deferred in the same way.
+The partitions of a deleted topic stop serving immediately, but the renaming of their logs is deferred in the same way. A log that
+reuses the name of a removed one is always deferred, until a thread has made that removal durable. Produce requests wait for that.
 """
 
 from __future__ import annotations
@@ -57,6 +58,8 @@ class LogStore(Protocol):
         self, topic_partition: TopicPartition, topic_id: Uuid, configuration: LogConfiguration, directory_id: Uuid | None = None
     ) -> Log: ...
 
+    def has_former_log(self, topic_partition: TopicPartition) -> bool: ...
+
     def directory_of(self, topic_partition: TopicPartition) -> LogDirectory | None: ...
 
     def is_online(self, directory_id: Uuid) -> bool: ...
@@ -74,6 +77,7 @@ class PartitionRegistry:
     """Every partition this node holds, by name and by topic id."""
 
     __slots__ = (
+        "_after_creation",
         "_by_encoded_name",
         "_by_id",
         "_by_name",
@@ -138,6 +142,7 @@ class PartitionRegistry:
         self._deferred: deque[tuple[str, int]] = deque()
         self.undeferred_total = 0
         self._creations_left = 0
+        self._after_creation: list[Callable[[], None]] = []
         # The offline logs of deleted topics that `delete_deferred` will rename.
         self._deleted: dict[TopicPartition, Log] = {}
         # Called when a log is deferred. Without it, every log is created immediately.
@@ -237,10 +242,24 @@ class PartitionRegistry:
         name = TopicPartition(topic, index)
         return self._logs.holds(name) and name not in self._deleted
 
+    @property
+    def is_next_blocked(self) -> bool:
+        """Whether creating the next deferred log would wait for the disk."""
+        if not self._deferred:
+            return False
+        topic, index = self._deferred[0]
+        return self._has_former_log(topic, index)
+
+    def _has_former_log(self, topic: str, index: int) -> bool:
+        name = TopicPartition(topic, index)
+        return name in self._deleted or (not self._logs.holds(name) and self._logs.has_former_log(name))
+
     def create_deferred(self) -> None:
-        """Create the next few deferred logs, if the current metadata still assigns their partitions to this node."""
+        """Create the next few deferred logs, if the metadata still assigns them to this node. Only the first may wait for the disk."""
         configurations: dict[str, LogConfiguration] = {}
-        for _ in range(min(LOGS_PER_TURN_MAX, len(self._deferred))):
+        for count in range(min(LOGS_PER_TURN_MAX, len(self._deferred))):
+            if count > 0 and self.is_next_blocked:
+                break
             name, index = self._deferred.popleft()
             self.undeferred_total += 1
             topic = self._image.topics.by_name.get(name)
@@ -251,6 +270,19 @@ class PartitionRegistry:
                 if name not in configurations:
                     configurations[name] = self._configuration_of(name, self._image)
                 self._add(name, topic.id, index, registration, configurations[name], is_first=False)
+        waiting, self._after_creation = self._after_creation, []
+        for then in waiting:
+            then()
+
+    def is_blocked_for_produce(self, topic: str, index: int) -> bool:
+        """Whether `create_for_produce` would wait for the disk. The request should then be retried in `after_creation`."""
+        registration = self._image.topics.partition(topic, index)
+        is_led = registration is not None and registration.leader == self._node_id
+        return is_led and self.on_deferred is not None and (topic, index) not in self._offline and self._has_former_log(topic, index)
+
+    def after_creation(self, then: Callable[[], None]) -> None:
+        """Call `then` once, after the next deferred logs have been created."""
+        self._after_creation.append(then)
 
     def create_for_produce(self, topic: str, index: int) -> Partition | None:
         """Create the log of a partition that `get` does not find, if it is deferred and this node leads it.
@@ -302,7 +334,7 @@ class PartitionRegistry:
     def drop_failed(self) -> None:
         """Take the partitions of failed log directories offline, and fail their waiting requests."""
         for partition in self:
-            if partition.log.is_offline:
+            if partition.log.is_offline and not partition.log.is_half_cut:
                 self._take_out(partition.topic, partition.index)
                 self._offline.add((partition.topic, partition.index))
                 partition.lose_directory()
@@ -357,7 +389,7 @@ class PartitionRegistry:
         on_deferred = self.on_deferred
         if on_deferred is None or topic.startswith("__") or self._has_log(topic, index):
             return False
-        if self._creations_left > 0 and TopicPartition(topic, index) not in self._deleted:
+        if self._creations_left > 0 and not self._has_former_log(topic, index):
             self._creations_left -= 1
             return False
         self._deferred.append((topic, index))
@@ -407,7 +439,7 @@ class PartitionRegistry:
             return False
         held = self._logs.get(TopicPartition(topic, index))
         if held is not None:
-            return held.is_offline and held.topic_id == topic_id
+            return held.is_offline and not held.is_half_cut and held.topic_id == topic_id
         directory_id = registration.directory_of(self._node_id)
         if directory_id in NO_DIRECTORIES:
             # A partition created at run time has no log yet, but one that is seen at startup may have one.

@@ -283,6 +283,9 @@ class ReplicaCopier:
                 partition.after_fetched(int(fetched.high_watermark), has_grown=True)
             elif fetched.diverging_epoch >= 0:
                 self._cut(partition, fetched)
+                if partition.log.is_truncating:
+                    self._session.hold(followed, now_ms)
+                    return
             else:
                 partition.append_fetched(frame, int(fetched.start), int(fetched.end), int(fetched.high_watermark))
             if partition.log.log_start_offset < fetched.log_start_offset <= partition.high_watermark:
@@ -311,10 +314,12 @@ class ReplicaCopier:
     def _finish_cut(self, followed: FollowedPartition, partition: Partition, now_ms: i64) -> None:
         """Finish an interrupted truncation, and discard the result, which was fetched from the old log end offset."""
         try:
-            partition.log.finish_cut()
+            partition.log.finish_cut(is_waiting=False)
         except StorageFailure as error:
             self._refused(followed, partition, error, now_ms)
             return
+        if partition.log.is_truncating:
+            self._session.hold(followed, now_ms)
         self._session.taken(followed, partition)
 
     def _refused(self, followed: FollowedPartition, partition: Partition, error: Exception, now_ms: i64) -> None:
@@ -331,5 +336,5 @@ class ReplicaCopier:
             extra={"partition": str(partition.topic_partition), "from": partition.log.log_end_offset, "to": end_offset},
         )
         before = partition.log.log_end_offset
-        if partition.log.truncate_to(end_offset):
-            partition.last_truncation = (before, partition.log.log_end_offset)
+        if partition.log.truncate_to(end_offset, is_waiting=False):
+            partition.last_truncation = (before, end_offset)

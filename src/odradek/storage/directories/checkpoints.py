@@ -19,7 +19,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.base.quick_dataclass import dataclass
 from odradek.storage.directories.directory_set import DirectorySet
 from odradek.storage.directories.log_directory import LogDirectory
-from odradek.storage.errors import NoRoom, is_shortage
+from odradek.storage.errors import is_shortage
 from odradek.storage.files.checkpoint_file import (
     CLEANER_OFFSET_CHECKPOINT,
     FIRST_SEGMENT_CHECKPOINT,
@@ -28,6 +28,7 @@ from odradek.storage.files.checkpoint_file import (
     REPLICATION_OFFSET_CHECKPOINT,
     TIMESTAMP_CHECKPOINT,
 )
+from odradek.storage.files.disk_steps import DiskSteps
 from odradek.storage.log.log import Log
 
 
@@ -146,10 +147,16 @@ class Checkpoints:
         self.end(work)
         return dict(work.failures)
 
-    def write_lowered(self, directory: LogDirectory, *checkpoints: Checkpoint) -> None:
+    def write_lowered(self, directory: LogDirectory, *checkpoints: Checkpoint) -> DiskSteps:
         """Write checkpoints in which an offset of the directory has moved back. Call `require_current` before the next append."""
         for checkpoint in checkpoints:
-            if directory in self.write(checkpoint) and checkpoint not in self._outdated.setdefault(directory, []):
+            work = self.begin(checkpoint)
+            work.files = [(one, files) for one, files in work.files if one is directory]
+            # The other directories still list their removed logs.
+            work.gone = frozenset()
+            yield work.run
+            self.end(work)
+            if work.failures and checkpoint not in self._outdated.setdefault(directory, []):
                 self._outdated[directory].append(checkpoint)
 
     def require_current(self, directory: LogDirectory) -> None:
@@ -188,20 +195,17 @@ class Checkpoints:
         """Treat listed partitions that have no log as removed. A crash can occur between a deletion and the next checkpoint."""
         self._gone[checkpoint].update(set(named) - found)
 
-    def names_gone_logs(self, checkpoint: Checkpoint) -> bool:
-        """Whether the checkpoint still lists removed logs. A new log with the same name must wait until it is rewritten."""
-        return bool(self._gone[checkpoint])
+    def lists_former(self, partition: TopicPartition) -> bool:
+        """Whether a checkpoint lists a removed log of this partition, whose offsets recovery would apply to a new log.
 
-    def forget_former(self, partition: TopicPartition) -> None:
-        """Remove an earlier log of this partition from all checkpoints, so that recovery cannot apply its offsets to the new log.
-
-        Otherwise the new records could be below the log start offset, and torn writes could be before the recovery point.
-
-        Raises:
-            NoRoom: there is no disk space to rewrite the files.
+        The new records could then be below the log start offset, and torn writes could be before the recovery point.
         """
+        return any(partition in gone for gone in self._gone.values())
+
+    def forget_gone(self) -> DiskSteps:
+        """Rewrite the checkpoints that list removed logs. On a full disk, they keep listing them."""
         for checkpoint, gone in self._gone.items():
-            if partition in gone:
-                self.write(checkpoint)
-                if partition in gone:
-                    raise NoRoom(f"the checkpoints still list a former log of {partition}, and there is no disk space to rewrite them")
+            if gone:
+                work = self.begin(checkpoint)
+                yield work.run
+                self.end(work)

@@ -30,6 +30,7 @@ from odradek.storage.directories.opening import OpenedDirectories, open_director
 from odradek.storage.errors import NameTaken, NoRoom, is_shortage, shortage
 from odradek.storage.files.delayed_deletions import DelayedDeletions
 from odradek.storage.files.disk_health import DiskHealth
+from odradek.storage.files.disk_steps import DiskSteps, run_in_place
 from odradek.storage.files.filesystem import FileSystem
 from odradek.storage.files.names import (
     DELETE_DIRECTORY_SUFFIX,
@@ -187,12 +188,7 @@ class LogDirectories:
             StartRefused: two directories hold the same partition.
         """
         control = OpeningControl()
-        self.take_into_use()
-        for directory in self.directories.online():
-            try:
-                self.journals[directory].read()
-            except OSError as error:
-                self.fail(directory, error)
+        run_in_place(self.read_journals())
         for opening in self.begin_opening(configuration_of):
             try:
                 for portion in opening.portions():
@@ -204,10 +200,20 @@ class LogDirectories:
             self.take_in(opening, opening.logs)
         self.end_opening()
 
+    def read_journals(self) -> DiskSteps:
+        """Read the journals that a crash has left."""
+        self.take_into_use()
+        for directory in self.directories.online():
+            try:
+                if not directory.was_clean:
+                    yield from self.journals[directory].read()
+            except OSError as error:
+                self.fail(directory, error)
+
     def begin_opening(self, configuration_of: Callable[[str], LogConfiguration]) -> list[DirectoryOpening]:
         """List the logs to open, by directory. Logs that are pending deletion stay pending. Pass the opened logs to `take_in`.
 
-        Each directory's journal must have been read.
+        `read_journals` must have run.
 
         Raises:
             StartRefused: two directories hold the same partition.
@@ -281,7 +287,7 @@ class LogDirectories:
         """
         for directory in self.directories.online():
             if directory in self._with_lowered_recovery_points:
-                self.checkpoints.write_lowered(directory, Checkpoint.RECOVERY_POINTS)
+                run_in_place(self.checkpoints.write_lowered(directory, Checkpoint.RECOVERY_POINTS))
         self._with_lowered_recovery_points.clear()
 
     def _adopt(self, directory: LogDirectory, held: Log) -> None:
@@ -322,7 +328,7 @@ class LogDirectories:
         if held is not None:
             self._adopt(directory, held)
             if held.recovery_point < found.recovery_point:
-                self.checkpoints.write_lowered(directory, Checkpoint.RECOVERY_POINTS)
+                run_in_place(self.checkpoints.write_lowered(directory, Checkpoint.RECOVERY_POINTS))
         return held
 
     def opening_failed(self, opening: DirectoryOpening, error: OSError) -> None:
@@ -362,6 +368,8 @@ class LogDirectories:
     def create(self, partition: TopicPartition, topic_id: Uuid, configuration: LogConfiguration, directory_id: Uuid | None = None) -> Log:
         """Create an empty log in the directory with this id if it is online, otherwise in the uncordoned one with the fewest logs.
 
+        If the partition `has_former_log`, this waits for the disk.
+
         Raises:
             StorageFailure: no directory is online, or the disk failed.
             NameTaken: another topic's log has this name in every candidate directory.
@@ -369,8 +377,10 @@ class LogDirectories:
         """
         assert not self.holds(partition), f"a log of {partition} already exists"
         self.take_into_use()
-        self.checkpoints.forget_former(partition)
-        self._forget_former_in_journals(partition)
+        if self.has_former_log(partition):
+            run_in_place(self.forget_former_logs())
+        if self.has_former_log(partition):
+            raise NoRoom(f"a former log of {partition} was just removed, and there is no disk space to record that")
         refusal = StorageFailure("every log directory is offline")
         for directory in self.directories.candidates(directory_id):
             try:
@@ -385,14 +395,19 @@ class LogDirectories:
             return created
         raise refusal
 
-    def _forget_former_in_journals(self, partition: TopicPartition) -> None:
+    def has_former_log(self, partition: TopicPartition) -> bool:
+        """Whether a recovery could still bring back a removed log of the partition, or apply its offsets to a new one."""
+        has_departure = any(self.journals[directory].has_departure(partition) for directory in self.directories.online())
+        return has_departure or self.checkpoints.lists_former(partition)
+
+    def forget_former_logs(self) -> DiskSteps:
+        """Make the removal of all logs durable, unless the disk is full."""
+        yield from self.checkpoints.forget_gone()
         for directory in self.directories.online():
             try:
-                self.journals[directory].make_departure_durable(partition)
+                yield from self.journals[directory].sync_departures()
             except OSError as error:
-                if is_shortage(error):
-                    raise shortage(partition, directory.path, error) from error
-                self.fail(directory, error)
+                (self.directories.note_shortage if is_shortage(error) else self.fail)(directory, error)
 
     def _create_in(self, directory: LogDirectory, partition: TopicPartition, topic_id: Uuid, configuration: LogConfiguration) -> Log:
         location = self._location(directory, log_directory_name(partition), partition)
@@ -458,7 +473,7 @@ class LogDirectories:
         leaving = f"{former.path}/{leaving_directory_name(partition, DELETE_DIRECTORY_SUFFIX, self._rng)}"
         try:
             # Otherwise recovery could recreate the log in its former directory.
-            self.journals[former].make_departure_durable(partition)
+            run_in_place(self.journals[former].sync_departures())
             self._filesystem.rename(left_behind, leaving)
             self._filesystem.fsync_directory(former.path)
         except OSError as error:
@@ -592,9 +607,9 @@ class LogDirectories:
             space=directory.space,
         )
 
-    def _write_points_in_logs(self, directory: LogDirectory) -> None:
+    def _write_points_in_logs(self, directory: LogDirectory) -> DiskSteps:
         self._may_have_unflushed = True
-        self.checkpoints.write_lowered(directory, Checkpoint.RECOVERY_POINTS, Checkpoint.FIRST_DIRTY_OFFSETS)
+        return self.checkpoints.write_lowered(directory, Checkpoint.RECOVERY_POINTS, Checkpoint.FIRST_DIRTY_OFFSETS)
 
     def fail(self, directory: LogDirectory, error: OSError) -> None:
         """Take the directory and all its logs offline after a disk error."""

@@ -16,6 +16,8 @@ from typing import TYPE_CHECKING, Final, final
 
 from mypy_extensions import i64
 
+from odradek.storage.files.disk_steps import DiskSteps, SubmitCall
+
 if TYPE_CHECKING:
     from odradek.storage.log.log import Log
 
@@ -28,15 +30,17 @@ DIRECTORY_BYTES_MAX: Final = 16 << 20
 class DirectoryBacklog:
     """The logs of one directory that wait for a round."""
 
-    __slots__ = ("cut", "logs", "on_waiting", "size")
+    __slots__ = ("cut", "logs", "on_waiting", "size", "submit_call")
 
-    def __init__(self, cut: Callable[[LogBacklog, int], None]) -> None:
+    def __init__(self, cut: Callable[[LogBacklog, int], DiskSteps]) -> None:
         """`cut` durably voids a log's journal entries from an offset on, or raises OSError."""
         self.cut = cut
         self.logs: list[LogBacklog] = []
         self.size: i64 = 0
         # Called when the first log starts to wait. While it is None, nothing runs rounds, and no log waits for one.
         self.on_waiting: Callable[[], None] | None = None
+        # Runs the syncs of truncations in threads. While it is None, a truncation waits for the disk.
+        self.submit_call: SubmitCall | None = None
 
     def take(self) -> list[LogBacklog]:
         """Remove and return the waiting logs."""
@@ -107,15 +111,15 @@ class LogBacklog:
         self.size = 0
         self.needs_segment_sync = False
 
-    def before_truncation(self, offset: int) -> None:
-        """Make sure that recovery does not restore the batches from `offset` on. Waits for the disk.
+    def before_truncation(self, offset: int) -> DiskSteps:
+        """Make sure that recovery does not restore the batches from `offset` on.
 
         Raises:
             OSError: the disk failed or is full; the log must not be truncated.
         """
-        self.directory.cut(self, offset)
         self.round_end_offset = -1
         self.request_segment_sync()
+        return self.directory.cut(self, offset)
 
     def _wait(self) -> None:
         if self.is_waiting:

@@ -96,9 +96,8 @@ def list_journal(filesystem: FileSystem, directory: str) -> JournalContents:
     return JournalContents(first_rounds, cuts, last_round)
 
 
-def read_journal(filesystem: FileSystem, directory: str) -> JournalContents:
-    """Read the journal, in any thread. Raises OSError if the disk has failed."""
-    contents = list_journal(filesystem, directory)
+def read_journal(filesystem: FileSystem, directory: str, contents: JournalContents) -> None:
+    """Add the logs in the listed files to `contents`, in any thread. Raises OSError if the disk has failed."""
     cuts_by_log: defaultdict[tuple[Uuid, int], list[Cut]] = defaultdict(list)
     for cut in contents.cuts:
         cuts_by_log[cut.topic_id, cut.partition].append(cut)
@@ -114,7 +113,6 @@ def read_journal(filesystem: FileSystem, directory: str) -> JournalContents:
             if journaled is None or journaled.topic_id != entry.topic_id:
                 journaled = contents.logs[entry.topic_partition] = JournaledLog(entry.topic_id)
             journaled.add(JournaledWrite(entry.start_offset, end_offset, path, entry.position, entry.size))
-    return contents
 
 
 def _keep_corrupt_file(filesystem: FileSystem, path: str) -> None:

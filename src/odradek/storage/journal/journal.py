@@ -16,12 +16,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Final, final
 
 from odradek.base.errors import StorageFailure
 from odradek.base.identifiers import TopicPartition, Uuid
 from odradek.storage.directories.log_directory import LogDirectory
 from odradek.storage.errors import is_shortage
+from odradek.storage.files.disk_steps import DiskSteps
 from odradek.storage.files.filesystem import FileSystem
 from odradek.storage.files.names import PARTITION_METADATA
 from odradek.storage.journal.backlog import DirectoryBacklog, LogBacklog
@@ -55,8 +57,9 @@ class Journal:
         self._files: list[JournalFile] = []
         self._active_file: JournalFile | None = None
         self._cuts: list[Cut] = []
-        # The logs that have left the directory, each with the last round at that time, and the cuts that void their entries.
-        self._departures: dict[TopicPartition, int] = {}
+        # The logs that have left the directory, each with the last round at that time and a serial number, and their cuts.
+        self._departures: dict[TopicPartition, tuple[int, int]] = {}
+        self._departures_count = 0
         self._unwritten_cuts: list[Cut] = []
         # Set when a round did not fit on the disk, and cleared by a retirement.
         self._is_short_of_space = False
@@ -68,17 +71,16 @@ class Journal:
 
     # The start and the end
 
-    def has_files_on_disk(self) -> bool:
-        """Raises OSError if the disk has failed."""
-        return not list_journal(self._filesystem, self.directory.path).is_empty
-
-    def read(self) -> None:
-        """Take over the files that a crash has left, in any thread. They stay until their logs are open and have been flushed.
+    def read(self) -> DiskSteps:
+        """Take over the files that a crash has left. They stay until their logs are open and have been flushed.
 
         Raises:
             OSError: the disk failed.
         """
-        found = read_journal(self._filesystem, self.directory.path)
+        found = list_journal(self._filesystem, self.directory.path)
+        if found.is_empty:
+            return
+        yield partial(read_journal, self._filesystem, self.directory.path, found)
         self._files = [JournalFile(self._filesystem, self.directory.path, first_round) for first_round in found.first_rounds]
         self._cuts = found.cuts
         self._found_cuts = {(cut.topic_id, cut.partition) for cut in found.cuts}
@@ -104,14 +106,15 @@ class Journal:
         Raises:
             OSError: the disk failed.
         """
-        if not self.has_files_on_disk():
+        contents = list_journal(self._filesystem, self.directory.path)
+        if contents.is_empty:
             return
         for name, _ in self.directory.log_names():
             path = f"{self.directory.path}/{name}"
             with suppress(FileNotFoundError):
                 self._filesystem.fsync(f"{path}/{PARTITION_METADATA}")
             self._filesystem.fsync_directory(path)
-        self.remove_files()
+        remove_journal(self._filesystem, self.directory.path, contents)
 
     def remove_files(self) -> None:
         """Remove the whole journal, which no log may need any more. Raises OSError if the disk has failed."""
@@ -149,37 +152,46 @@ class Journal:
         self._depart(partition, None if journaled is None else journaled.topic_id)
 
     def _depart(self, partition: TopicPartition, journaled_topic_id: Uuid | None) -> None:
-        self._departures[partition] = self._last_round
+        self._departures_count += 1
+        self._departures[partition] = (self._last_round, self._departures_count)
         if journaled_topic_id is not None:
             self._unwritten_cuts.append(Cut(self._last_round, journaled_topic_id, partition.partition, 0))
 
-    def make_departure_durable(self, partition: TopicPartition) -> None:
-        """Call this before the partition gets another log in any directory. Waits for the disk if a former log has just left this one.
+    def has_departure(self, partition: TopicPartition) -> bool:
+        """Whether a log has just left this directory. The partition must not get another in any directory before `sync_departures`.
 
         Recovery could otherwise bring that log back, from its folder's former name or from its entries. Without a successor that does no
         harm, because the metadata shows it to be a stray.
+        """
+        return partition in self._departures
+
+    def sync_departures(self) -> DiskSteps:
+        """Make the present departures durable.
 
         Raises:
             OSError: the disk failed or is full.
         """
-        if partition in self._departures:
-            self._write_cuts(self._unwritten_cuts)
-            self._unwritten_cuts = []
-            self._departures = {}
+        if not self._departures:
+            return
+        count = self._departures_count
+        self._write_cuts(self._unwritten_cuts)
+        self._unwritten_cuts = []
+        yield partial(self._filesystem.fsync_directory, self.directory.path)
+        self._departures = {partition: departure for partition, departure in self._departures.items() if departure[1] > count}
 
-    def _cut(self, backlog: LogBacklog, offset: int) -> None:
+    def _cut(self, backlog: LogBacklog, offset: int) -> DiskSteps:
         """Even without entries, the log needs the cut: it makes the next start sync the truncation after a crash."""
         held = backlog.log
         if held.topic_id is None:
             return
         self._dependent_logs[backlog] = self._last_round
         self._write_cuts([Cut(self._last_round, held.topic_id, held.topic_partition.partition, offset)])
+        yield partial(self._filesystem.fsync_directory, self.directory.path)
 
     def _write_cuts(self, cuts: list[Cut]) -> None:
         for cut in cuts:
             self._cuts.append(cut)
             self._filesystem.write_bytes(f"{self.directory.path}/{cut.name}", b"", sync=False)
-        self._filesystem.fsync_directory(self.directory.path)
 
     # Rounds
 
@@ -308,7 +320,7 @@ class Journal:
         self._files = [file for file in self._files if file.first_round > last_round]
         self._cuts = [cut for cut in self._cuts if cut.last_round > last_round]
         self._unwritten_cuts = [cut for cut in self._unwritten_cuts if cut.last_round > last_round]
-        self._departures = {partition: number for partition, number in self._departures.items() if number > last_round}
+        self._departures = {partition: departure for partition, departure in self._departures.items() if departure[0] > last_round}
         self._dependent_logs = {backlog: number for backlog, number in self._dependent_logs.items() if number > last_round}
         self._found_cuts = set()
         self.size = sum([file.size for file in self._files])

@@ -12,6 +12,7 @@ from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.storage.files.delayed_deletions import DelayedDeletions
 from odradek.storage.files.disk_health import DiskHealth
 from odradek.storage.files.disk_space import DiskSpace
+from odradek.storage.files.disk_steps import DiskSteps
 from odradek.storage.files.filesystem import FileSystem
 from odradek.storage.files.open_files import OpenFiles
 from odradek.storage.files.truncated_file import TruncatedFile
@@ -26,6 +27,10 @@ def _ignore_failure(error: OSError) -> None:
 
 def _refuse_nothing_more(error: OSError, accept_again: Callable[[], None]) -> bool:
     return False
+
+
+def _no_steps() -> DiskSteps:
+    yield from ()
 
 
 def _nothing(*_: object) -> None:
@@ -47,9 +52,9 @@ class DiskListener:
     on_failure: Callable[[OSError], None] = _ignore_failure
     on_shortage: Callable[[OSError, Callable[[], None]], bool] = _refuse_nothing_more
     on_room: Callable[[], None] = _nothing
-    on_flushed_cut: Callable[[], None] = _nothing
+    on_flushed_cut: Callable[[], DiskSteps] = _no_steps
     # Durably records that the log start offset has moved back. Recovery would delete the new records below the old one.
-    on_start_lowered: Callable[[], None] = _nothing
+    on_start_lowered: Callable[[], DiskSteps] = _no_steps
     # Raises OSError while a full disk keeps either of these from being recorded.
     require_checkpoints: Callable[[], None] = _nothing
     on_new_segment: Callable[[], None] = _nothing

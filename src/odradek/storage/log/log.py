@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import random
 from collections.abc import Sequence
-from contextlib import suppress
 from typing import final
 
 from odradek.base.clock import Clock
@@ -20,9 +19,10 @@ from odradek.base.errors import StorageFailure
 from odradek.base.identifiers import TopicPartition, Uuid
 from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.records.header import BatchHeader, parse_header
-from odradek.storage.errors import NoRoom, UnexpectedOffset
+from odradek.storage.errors import UnexpectedOffset
 from odradek.storage.files.checkpoint_file import EpochStart
 from odradek.storage.files.delayed_deletions import DelayedDeletions
+from odradek.storage.files.disk_steps import run_in_place
 from odradek.storage.files.filesystem import FileSystem
 from odradek.storage.files.open_files import OpenFiles
 from odradek.storage.journal.backlog import LogBacklog
@@ -265,8 +265,10 @@ class Log(ReadableLog):
         self.truncate_fully_and_start_at(int(first.base_offset), log_start_offset)
         return self._writer.append_as_follower(frame, start, end, is_written=is_written)
 
-    def truncate_to(self, offset: int) -> bool:
+    def truncate_to(self, offset: int, *, is_waiting: bool = True) -> bool:
         """Remove all records from `offset` on. Returns False if the log ends at or before `offset`.
+
+        Without `is_waiting`, the directory's threads wait for the disk, and the log `is_truncating` until they have finished.
 
         If `offset` is only in the remote store, the log restarts at its log start offset, and the follower rebuilds its state from the
         leader. Apache Kafka moves the log start to `offset`, and deletes the remote segments below it once this replica leads.
@@ -283,14 +285,9 @@ class Log(ReadableLog):
                 damage.segment.remember(offset, damage.position)
         self._prepare_truncation(offset, removes_records=offset < self.staged_end_offset)
         try:
-            has_shrunk = self._truncation.truncate_to(offset)
-            ends_in_gap = has_shrunk and self.recovery_point < offset and self.segments.active.last_boundary()[0] < offset
+            return self._truncation.truncate_to(offset, is_waiting=is_waiting)
         except OSError as error:
             raise self._writer.side_file_failed(error) from error
-        if ends_in_gap:
-            # A roll would now leave a gap between two segments.
-            self.accept_gaps()
-        return has_shrunk
 
     def accept_gaps(self) -> None:
         """Flush the log and checkpoint its recovery point, so that the next recovery does not take its present gaps for lost records.
@@ -300,31 +297,36 @@ class Log(ReadableLog):
         Raises:
             StorageFailure: the disk failed.
         """
-        with suppress(NoRoom):
-            self.flush()
-            self.location.disk.on_flushed_cut()
+        run_in_place(self._truncation.accept_gaps())
 
-    def truncate_fully_and_start_at(self, offset: int, log_start_offset: int | None = None) -> None:
-        """Remove all records and restart the log at `offset`.
+    def truncate_fully_and_start_at(self, offset: int, log_start_offset: int | None = None, *, is_waiting: bool = True) -> None:
+        """Remove all records and restart the log at `offset`. `is_waiting` is as in `truncate_to`.
 
         Raises:
             StorageFailure: as `truncate_to`.
         """
         self._prepare_truncation(offset, removes_records=True)
-        self._truncation.truncate_fully_and_start_at(offset, log_start_offset)
+        self._truncation.truncate_fully_and_start_at(offset, log_start_offset, is_waiting=is_waiting)
 
     @property
     def is_half_cut(self) -> bool:
-        """Whether a truncation ran out of disk space or descriptors. Files, epochs and producers may disagree until `finish_cut`."""
+        """Whether the log `is_truncating`, or a truncation lacked disk space or descriptors. Files, epochs and producers may disagree."""
         return self._writer.unfinished_cut is not None
 
-    def finish_cut(self) -> None:
-        """Complete an interrupted truncation and bring the log back online.
+    @property
+    def is_truncating(self) -> bool:
+        """Whether a truncation waits for a thread, after which it continues automatically."""
+        run = self._writer.unfinished_cut
+        return run is not None and run.is_in_thread
+
+    def finish_cut(self, *, is_waiting: bool = True) -> None:
+        """Complete an unfinished truncation and bring the log back online. `is_waiting` is as in `truncate_to`.
 
         Raises:
             StorageFailure: as `truncate_to`.
         """
-        self._writer.finish_cut()
+        if self.is_half_cut:
+            self._truncation.finish_cut(is_waiting=is_waiting)
 
     def _prepare_truncation(self, offset: int, *, removes_records: bool) -> None:
         """Complete an interrupted truncation, stop background work, and forget that the log was clean from `offset` on."""
@@ -351,7 +353,7 @@ class Log(ReadableLog):
     ) -> None:
         """Remove all records and restart the local log at `offset`. The remote store has the offsets from `log_start_offset` up to it.
 
-        `leader_epochs` and `producers` are the state at `offset`, as read from the store.
+        `leader_epochs` and `producers` are the state at `offset`, as read from the store. The call does not wait for the disk.
 
         Raises:
             StorageFailure: as `truncate_to`.

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import final
 
-from odradek.storage.errors import OffsetOutOfRange
+from odradek.base.errors import StorageFailure
+from odradek.storage.errors import NoRoom, OffsetOutOfRange
 from odradek.storage.files.checkpoint_file import EpochStart
+from odradek.storage.files.disk_steps import DiskCall, DiskSteps
 from odradek.storage.files.names import DELETED_SUFFIX
 from odradek.storage.log.flusher import LogFlusher
 from odradek.storage.log.leader_epochs import LeaderEpochs
 from odradek.storage.log.location import LogLocation
+from odradek.storage.log.truncation_run import TruncationRun
 from odradek.storage.log.writer import LogWriter
 from odradek.storage.producers.entry import ProducerEntry
 from odradek.storage.producers.states import ProducerStates
@@ -44,7 +48,7 @@ class LogTruncation:
         self._tail = writer.tail
         self._flusher = flusher
 
-    def truncate_to(self, offset: int) -> bool:
+    def truncate_to(self, offset: int, *, is_waiting: bool) -> bool:
         """As `Log.truncate_to`."""
         assert offset >= 0
         tail = self._tail
@@ -57,21 +61,39 @@ class LogTruncation:
             tail.leader_epoch = self._leader_epochs.written_epoch
             return False
         if self._segments.first.base_offset > offset:
-            self.truncate_fully_and_start_at(offset, None)
+            self.truncate_fully_and_start_at(offset, None, is_waiting=is_waiting)
         else:
-            self._writer.cut(partial(self._cut_end, offset))
+            self._run(partial(self._cut_end, offset), is_waiting=is_waiting)
         return True
 
-    def _cut_end(self, offset: int) -> None:
+    def _run(self, make_steps: Callable[[], DiskSteps], *, is_waiting: bool) -> None:
+        self._drive(TruncationRun(self._location, self._writer, make_steps), is_waiting=is_waiting)
+
+    def finish_cut(self, *, is_waiting: bool) -> None:
+        """As `Log.finish_cut`."""
+        run = self._writer.unfinished_cut
+        if run is not None:
+            self._drive(run, is_waiting=is_waiting)
+
+    def _drive(self, run: TruncationRun, *, is_waiting: bool) -> None:
+        backlog = self._tail.backlog
+        submit = None if is_waiting or backlog is None else backlog.directory.submit_call
+        if submit is None:
+            run.finish()
+        else:
+            run.start(submit)
+
+    def _cut_end(self, offset: int) -> DiskSteps:
         tail = self._tail
-        self._void_journal_from(offset)
-        self._flusher.truncations_count += 1
-        self._take_recovery_point_back(offset)
-        self._remove_for_good([segment for segment in self._segments if segment.base_offset > offset])
-        self._segments.active.truncate_to(offset, self._location.clock.now_ms())
+        yield from self._void_journal_from(offset)
+        yield from self._take_recovery_point_back(offset)
+        self._remove([segment for segment in self._segments if segment.base_offset > offset])
+        # Otherwise a power loss could restore the segments under another leader's epochs, after their offsets have been reused.
+        yield self._sync_of_names()
+        yield from self._segments.active.truncate_to(offset, self._location.clock.now_ms())
         self._leader_epochs.truncate_from_end(offset)
         self._leader_epochs.write_changes()
-        self._set_log_start(min(offset, int(tail.log_start_offset)))
+        yield from self._set_log_start(min(offset, int(tail.log_start_offset)))
         self._writer.attach_active(offset)
         has_later_snapshots = self._has_snapshots_after(offset)
         rebuild_producers(
@@ -82,71 +104,94 @@ class LogTruncation:
             now_ms=self._location.clock.now_ms(),
         )
         if has_later_snapshots:
-            self._location.filesystem.fsync_directory(self._location.directory)
+            yield self._sync_of_names()
+        if tail.recovery_point < offset and self._segments.active.last_boundary()[0] < offset:
+            # A roll would now leave a gap between two segments.
+            yield from self.accept_gaps()
 
-    def _void_journal_from(self, offset: int) -> None:
+    def accept_gaps(self) -> DiskSteps:
+        """As `Log.accept_gaps`."""
+        with suppress(NoRoom):
+            work = self._flusher.begin(None, spares_last_indexes=False, holds_files=True)
+            if work is not None:
+                try:
+                    yield work.run
+                except StorageFailure as failure:
+                    self._flusher.failed(failure)
+                    raise
+                self._flusher.end(work)
+            yield from self._location.disk.on_flushed_cut()
+
+    def _sync_of_names(self) -> DiskCall:
+        return partial(self._location.filesystem.fsync_directory, self._location.directory)
+
+    def _void_journal_from(self, offset: int) -> DiskSteps:
+        """Also voids the flushes in progress."""
         self._tail.is_truncated = True
+        self._flusher.truncations_count += 1
         backlog = self._tail.backlog
         if backlog is not None:
-            backlog.before_truncation(offset)
+            yield from backlog.before_truncation(offset)
 
     def _has_snapshots_after(self, offset: int) -> bool:
         """The removal of such producer snapshots must be durable. If a power loss restored one, it could be applied to other records."""
         return any(snapshot_offset > offset for snapshot_offset in self._producers.snapshot_offsets)
 
-    def truncate_fully_and_start_at(self, offset: int, log_start_offset: int | None) -> None:
+    def truncate_fully_and_start_at(self, offset: int, log_start_offset: int | None, *, is_waiting: bool) -> None:
         """As `Log.truncate_fully_and_start_at`."""
         self._tail.write_staged()
-        self._writer.cut(partial(self._cut_all, offset, log_start_offset))
+        self._run(partial(self._cut_all, offset, log_start_offset), is_waiting=is_waiting)
 
-    def _cut_all(self, offset: int, log_start_offset: int | None, producers: Sequence[ProducerEntry] = ()) -> None:
+    def _cut_all(self, offset: int, log_start_offset: int | None, producers: Sequence[ProducerEntry] = ()) -> DiskSteps:
         tail = self._tail
-        self._void_journal_from(0)
-        self._flusher.truncations_count += 1
-        self._take_recovery_point_back(offset)
-        write_restart_offset(self._location, offset, offset if log_start_offset is None else log_start_offset)
-        self._remove_for_good(list(self._segments))
+        yield from self._void_journal_from(0)
+        yield from self._take_recovery_point_back(offset)
+        yield from write_restart_offset(self._location, offset, offset if log_start_offset is None else log_start_offset)
+        # The segments stay listed until the new one exists, because checkpoints and metrics expect one while a thread syncs.
+        former = list(self._segments)
+        self._flusher.removals_count += 1
+        for segment in former:
+            self._release(segment, segment.mark(DELETED_SUFFIX))
+        yield self._sync_of_names()
         # The snapshot comes before the segment, so that no recovery finds the log at `offset` without its open transactions.
         has_later_snapshots = self._has_snapshots_after(offset)
         self._producers.start_with(producers, offset)
         if has_later_snapshots:
-            self._location.filesystem.fsync_directory(self._location.directory)
-        self._segments.add(self._location.new_segment(offset, self._writer.configuration))
+            yield self._sync_of_names()
+        first = self._location.new_segment(offset, self._writer.configuration)
+        for segment in former:
+            self._segments.remove(segment.base_offset)
+        self._segments.add(first)
         self._writer.names_version += 1
         self._leader_epochs.clear()
         self._leader_epochs.write_changes()
-        self._set_log_start(offset if log_start_offset is None else log_start_offset)
+        yield from self._set_log_start(offset if log_start_offset is None else log_start_offset)
         self._writer.attach_active(offset)
         tail.high_watermark = max(offset, int(tail.log_start_offset))
 
-    def _set_log_start(self, offset: int) -> None:
+    def _set_log_start(self, offset: int) -> DiskSteps:
         is_lowered = offset < self._tail.log_start_offset
         self._tail.log_start_offset = offset
         if is_lowered:
-            self._location.disk.on_start_lowered()
+            yield from self._location.disk.on_start_lowered()
 
-    def _remove_for_good(self, segments: list[Segment]) -> None:
-        """Remove segments durably before their offsets are reused, or a power loss could restore them under another leader's epochs."""
-        self._remove(segments)
-        self._location.filesystem.fsync_directory(self._location.directory)
-
-    def _take_recovery_point_back(self, offset: int) -> None:
+    def _take_recovery_point_back(self, offset: int) -> DiskSteps:
         """Call this before truncating, so that a recovery in between scans too much rather than too little."""
         if offset < self._tail.recovery_point:
             self._tail.recovery_point = offset
-            self._location.disk.on_flushed_cut()
+            yield from self._location.disk.on_flushed_cut()
 
     def begin_behind_remote(
         self, offset: int, log_start_offset: int, leader_epochs: Sequence[EpochStart], producers: Sequence[ProducerEntry]
     ) -> None:
         """As `Log.begin_behind_remote`."""
         self._tail.write_staged()
-        self._writer.cut(partial(self._begin_with, offset, log_start_offset, leader_epochs, producers))
+        self._run(partial(self._begin_with, offset, log_start_offset, leader_epochs, producers), is_waiting=False)
 
     def _begin_with(
         self, offset: int, log_start_offset: int, leader_epochs: Sequence[EpochStart], producers: Sequence[ProducerEntry]
-    ) -> None:
-        self._cut_all(offset, log_start_offset, producers)
+    ) -> DiskSteps:
+        yield from self._cut_all(offset, log_start_offset, producers)
         for entry in leader_epochs:
             if entry.start_offset < offset:
                 self._leader_epochs.assign(entry.epoch, entry.start_offset)
@@ -183,10 +228,14 @@ class LogTruncation:
         for segment in segments:
             paths = segment.mark(DELETED_SUFFIX)
             self._segments.remove(segment.base_offset)
-            for path in paths:
-                self._location.delete_later(path, self._writer.configuration)
-            # An open file would keep its disk space. Readers in progress hold their own reference to it.
-            segment.close()
-            snapshot = self._producers.mark_snapshot_deleted(segment.base_offset)
-            if snapshot is not None:
-                self._location.delete_later(snapshot, self._writer.configuration)
+            self._release(segment, paths)
+
+    def _release(self, segment: Segment, marked_paths: list[str]) -> None:
+        """Schedule the deletion of a marked segment's files and of its producer snapshot."""
+        for path in marked_paths:
+            self._location.delete_later(path, self._writer.configuration)
+        # An open file would keep its disk space. Readers in progress hold their own reference to it.
+        segment.close()
+        snapshot = self._producers.mark_snapshot_deleted(segment.base_offset)
+        if snapshot is not None:
+            self._location.delete_later(snapshot, self._writer.configuration)

@@ -10,7 +10,6 @@ the log offline.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import final
 
 from odradek.base.clock import now_ms_of
@@ -22,6 +21,7 @@ from odradek.records.header import ACCEPTED, BatchHeader, batch_size_at, is_crc_
 from odradek.storage.errors import DiskStalled, NoRoom, UnexpectedOffset, is_shortage, room_can_wait, shortage
 from odradek.storage.log.location import LogLocation
 from odradek.storage.log.tail import LogTail, StagedAppend
+from odradek.storage.log.truncation_run import TruncationRun
 from odradek.storage.producers.entry import ProducerEntry
 from odradek.storage.producers.states import CompletedTransaction
 from odradek.storage.recovery.loader import LoadedLog
@@ -81,8 +81,8 @@ class LogWriter:
         self._is_torn = False
         self._was_short = False
         self.is_offline = False
-        # The steps that complete an interrupted truncation. The log is offline until they succeed.
-        self.unfinished_cut: Callable[[], None] | None = None
+        # A truncation that waits for a thread, or was interrupted. The log is offline until it has succeeded.
+        self.unfinished_cut: TruncationRun | None = None
         # Set for the rest of a turn in which a write did not fit, so that no later batch gets offsets that prepared responses already
         # contain.
         self.is_refusing = False
@@ -218,30 +218,6 @@ class LogWriter:
         if completed is not None:
             self._unwritten().completed.append(completed)
             self.tail.is_owner_waiting = True
-
-    def cut(self, steps: Callable[[], None]) -> None:
-        """Run the `steps` of a truncation, which must be repeatable from the start after any failure. Nothing may be staged.
-
-        Raises:
-            StorageFailure: the disk failed, and the log is offline; after `NoRoom`, only until `finish_cut`.
-        """
-        try:
-            self.cut_torn_tail()
-            steps()
-            self._location.disk.require_checkpoints()
-        except OSError as error:
-            if not is_shortage(error):
-                raise self.fail(error) from error
-            self.go_offline()
-            self.unfinished_cut = steps
-            raise self.side_file_failed(error) from error
-
-    def finish_cut(self) -> None:
-        """As `Log.finish_cut`."""
-        steps, self.unfinished_cut = self.unfinished_cut, None
-        if steps is not None:
-            self.is_offline = False
-            self.cut(steps)
 
     def attach_active(self, log_end_offset: int) -> None:
         """Resume appending at `log_end_offset` in the last segment after a truncation."""

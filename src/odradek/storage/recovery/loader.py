@@ -16,6 +16,7 @@ from odradek.base.quick_dataclass import dataclass
 from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.storage.errors import CorruptIndex, room_can_wait
 from odradek.storage.files.checkpoint_file import EpochStart
+from odradek.storage.files.disk_steps import run_in_place
 from odradek.storage.files.names import (
     DELETED_SUFFIX,
     LEADER_EPOCH_CHECKPOINT,
@@ -308,7 +309,7 @@ class _Loading:
         """
         following = self._segments.higher(segment.base_offset)
         if following is not None and segment.last_boundary()[0] > following.base_offset:
-            segment.truncate_to(following.base_offset, self._location.clock.now_ms())
+            run_in_place(segment.truncate_to(following.base_offset, self._location.clock.now_ms()))
 
     def _fill_in_epochs(self, log_start_offset: int, log_end_offset: int) -> None:
         """Recover from the batches the epochs that the checkpoint lacks.

@@ -9,16 +9,26 @@ The file also has the log start offset of the restart, because the name of a tie
 
 from __future__ import annotations
 
+from functools import partial
+
 from odradek.base.identifiers import METADATA_TOPIC_NAME
+from odradek.storage.files.disk_steps import DiskSteps
+from odradek.storage.files.filesystem import TEMPORARY_SUFFIX
 from odradek.storage.files.names import RESTART_OFFSET
 from odradek.storage.log.location import LogLocation
 
 
-def write_restart_offset(location: LogLocation, offset: int, log_start_offset: int) -> None:
+def write_restart_offset(location: LogLocation, offset: int, log_start_offset: int) -> DiskSteps:
     """Call this before the segments are removed, so that the new first segment never exists without the file."""
     path = f"{location.directory}/{RESTART_OFFSET}"
-    if location.topic_partition.topic != METADATA_TOPIC_NAME and (offset > 0 or location.filesystem.exists(path)):
-        location.filesystem.replace(path, f"{offset} {min(offset, log_start_offset)}\n".encode(), sync=True)
+    filesystem = location.filesystem
+    if location.topic_partition.topic == METADATA_TOPIC_NAME or (offset == 0 and not filesystem.exists(path)):
+        return
+    temporary = path + TEMPORARY_SUFFIX
+    filesystem.write_bytes(temporary, f"{offset} {min(offset, log_start_offset)}\n".encode(), sync=False)
+    yield partial(filesystem.fsync, temporary)
+    filesystem.rename(temporary, path)
+    yield partial(filesystem.fsync_directory, location.directory)
 
 
 def read_restart_offset(location: LogLocation) -> tuple[int, int]:

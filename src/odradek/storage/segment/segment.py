@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from errno import EIO
+from functools import partial
 from typing import Final, NamedTuple, final
 
 from odradek.base.errors import CorruptRecords
@@ -24,6 +25,8 @@ from odradek.records.record import Record
 from odradek.records.record_size import check_record_sizes
 from odradek.storage.errors import CorruptIndex, NotInMemory
 from odradek.storage.files.cached_reads import read_part
+from odradek.storage.files.disk_steps import DiskSteps
+from odradek.storage.files.filesystem import File
 from odradek.storage.files.names import LOG_SUFFIX, TIME_INDEX_SUFFIX, offset_name
 from odradek.storage.files.open_files import FileHandle, OpenFiles
 from odradek.storage.files.page_cache import ColdPages
@@ -336,23 +339,19 @@ class Segment:
             if batch.header.last_offset() >= first_offset:
                 yield batch
 
-    def truncate_to(self, offset: int, now_ms: int) -> None:
+    def truncate_to(self, offset: int, now_ms: int) -> DiskSteps:
         """Remove the batch that contains `offset` and all later batches."""
         position = self.position_of(offset)
         self.offset_index.truncate_to(offset)
         self.time_index.truncate_to(offset)
-        self.transaction_index.truncate_to(offset)
+        yield from self.transaction_index.truncate_to(offset)
         self._remembered = None
         if position is not None:
             file = self.log.file()
             file.truncate(position)
             # Without an fsync, a power loss could restore the truncated records, and the epoch cache would attribute them to another
             # leader.
-            try:
-                file.fsync()
-            except OSError as error:
-                # A failed fsync is never a transient shortage, whatever its errno: earlier writes may be lost.
-                raise OSError(EIO, f"the truncation of {self.log.path} could not be flushed: {error}") from error
+            yield partial(_sync_truncated, file, self.log.path)
             self.end.size = self.end.written_size = position
         if not self.size:
             self.end.created_ms = now_ms
@@ -546,3 +545,11 @@ class Segment:
         self.transaction_index.entries()
         if self.offset_index.last_entry()[1] > max(0, self.size - 1):
             raise CorruptIndex(f"{self.log.path} is shorter than its index")
+
+
+def _sync_truncated(file: File, path: str) -> None:
+    try:
+        file.fsync()
+    except OSError as error:
+        # A failed fsync is never a transient shortage, whatever its errno: earlier writes may be lost.
+        raise OSError(EIO, f"the truncation of {path} could not be flushed: {error}") from error

@@ -16,6 +16,7 @@ from struct import Struct
 from odradek.base.quick_dataclass import dataclass
 from odradek.storage.errors import CorruptIndex
 from odradek.storage.files.cached_reads import read_part
+from odradek.storage.files.disk_steps import DiskSteps, run_in_place
 from odradek.storage.files.filesystem import File
 from odradek.storage.files.open_files import FileHandle
 
@@ -110,14 +111,14 @@ class TransactionIndex:
                 return found, True
         return found, False
 
-    def truncate_to(self, offset: int) -> None:
+    def truncate_to(self, offset: int) -> DiskSteps:
         """Remove the transactions whose marker is at or after `offset`."""
         entries = self.entries()
         kept = [aborted for aborted in entries if aborted.last_offset < offset]
         if len(kept) < len(entries):
             written_count = len(entries) - self._waiting_count
             if len(kept) < written_count:
-                _cut(self.handle.file(), len(kept))
+                yield from _cut(self.handle.file(), len(kept))
             self._waiting_count = max(0, len(kept) - written_count)
             self._aborted = kept
 
@@ -139,7 +140,7 @@ class TransactionIndex:
             if content == _encoded(aborted):
                 self._waiting_count = 0
             elif content:
-                _cut(file, 0)
+                run_in_place(_cut(file, 0))
         self.write_waiting()
 
     def _read(self, never_waits: bool) -> list[AbortedTransaction]:
@@ -161,10 +162,10 @@ class TransactionIndex:
         return entries
 
 
-def _cut(file: File, entries_count: int) -> None:
+def _cut(file: File, entries_count: int) -> DiskSteps:
     """Truncate durably. Flushes skip an empty index, and an entry restored by a crash would hide committed records at its offsets."""
     file.truncate(entries_count * ENTRY_SIZE)
-    file.fsync()
+    yield file.fsync
 
 
 def _encoded(entries: Iterable[AbortedTransaction]) -> bytes:
