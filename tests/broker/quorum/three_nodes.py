@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable, Sequence
+from contextlib import suppress
 
 from odradek.base.error_codes import ErrorCode
 from odradek.broker.formatting import FormatRequest, InitialQuorum, format_directories
@@ -94,9 +95,11 @@ class Cluster:
         async with asyncio.timeout(PATIENCE_S):
             while True:
                 running = next(node for node in self.nodes if node.is_running)
-                response = await self.world.client("asker", running).request(request, MetadataResponse, 12)
-                if response.topics[0].partitions:
-                    return response.topics[0].partitions[0]
+                # The scenario may crash that node during the request.
+                with suppress(NoResponse):
+                    response = await self.world.client("asker", running).request(request, MetadataResponse, 12)
+                    if response.topics[0].partitions:
+                        return response.topics[0].partitions[0]
                 await asyncio.sleep(0.1)
 
     async def until(self, condition: Callable[[], Coroutine[None, None, bool]]) -> None:

@@ -9,7 +9,7 @@ A single owner can keep an opened segment, and read its cached parts without blo
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import Final, NamedTuple, final
+from typing import NamedTuple, final
 
 from odradek.base.errors import CorruptRecords
 from odradek.config.bounds import RECORD_SIZE_MAX
@@ -17,6 +17,7 @@ from odradek.storage.errors import NotInMemory
 from odradek.storage.files.filesystem import FileSystem
 from odradek.storage.files.open_files import OpenFiles
 from odradek.storage.files.page_cache import ColdPages
+from odradek.storage.log.readable_log import INLINE_VERIFIED_BYTES_MAX
 from odradek.storage.log.verified_offsets import verify_range
 from odradek.storage.segment.log_slice import EMPTY_FILE, LogSlice
 from odradek.storage.segment.segment import Segment, TimestampAt
@@ -27,9 +28,6 @@ from odradek.storage.tiered.reading.pieces import READ_AHEAD_BYTES, SegmentPiece
 from odradek.storage.tiered.reading.read_only_file import HeldRange, ReadOnlyFile
 from odradek.storage.tiered.remote_segment import RemoteSegment
 from odradek.storage.tiered.store import IndexType
-
-# The event loop verifies a read of at most this size, in about a millisecond.
-INLINE_BYTES_MAX: Final = 2 << 20
 
 
 class FoundTransactions(NamedTuple):
@@ -100,7 +98,7 @@ class RemoteReader:
         If the slice is empty, a `next_offset` past `offset` means that there is no data; otherwise no batch fits.
 
         Raises:
-            NotInMemory: `never_waits` is set, and the read would wait for the store or the disk.
+            NotInMemory: `never_waits` is set, and the read would wait for the store or the disk, or a thread should verify it.
             StoreError: a read from the store failed.
             CorruptRecords: the store returned invalid batches.
         """
@@ -120,7 +118,7 @@ class RemoteReader:
             return found
         if not never_waits:
             return _intact_part(self._pieces.hold(part.segment, found.position, end), found, offset, part)
-        held = self._pieces.hold_cached(part.segment, found.position, end) if found.size <= INLINE_BYTES_MAX else None
+        held = self._pieces.hold_cached(part.segment, found.position, end) if found.size <= INLINE_VERIFIED_BYTES_MAX else None
         if held is None:
             raise NotInMemory(ColdPages(found.file, found.position, found.size))
         return _intact_part(held, found, offset, part)
