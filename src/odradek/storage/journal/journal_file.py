@@ -39,8 +39,8 @@ class JournalFile:
     def is_created(self) -> bool:
         return self._file is not None
 
-    def write(self, data: bytes) -> None:
-        """Write a round after the previous one.
+    def write(self, head: bytes, rest: bytes) -> None:
+        """Write a round, which has two parts, after the previous one.
 
         Raises:
             OSError: the disk failed or is full. The file must not be written again.
@@ -48,12 +48,17 @@ class JournalFile:
         file = self._file
         if file is None:
             file = self._file = self._filesystem.open_in_place(self.path)
-        end = self.size + len(data)
-        if end > self._padded_size and len(data) <= PADDED_ROUND_BYTES_MAX:
+        end = self.size + len(head) + len(rest)
+        if end - self.size > PADDED_ROUND_BYTES_MAX:
+            # A second call costs less than a copy.
+            file.write_at(head, self.size)
+            file.write_at(rest, self.size + len(head))
+        elif end > self._padded_size:
             padding = bytes(min(max(end, PADDING_BYTES_MIN), PADDING_BYTES_MAX))
-            data += padding
+            file.write_at(head + rest + padding, self.size)
             self._padded_size = end + len(padding)
-        file.write_at(data, self.size)
+        else:
+            file.write_at(head + rest, self.size)
         self.size = end
 
     def sync(self) -> None:

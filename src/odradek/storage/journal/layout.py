@@ -84,10 +84,10 @@ def encode_log(topic_id: Uuid, topic_partition: TopicPartition) -> bytes:
     return _ENTRY_LOG.pack(topic_id, topic_partition.partition, len(topic)) + topic
 
 
-def encode_round(number: int, parts: Sequence[bytes | memoryview], size: int) -> bytes:
-    """The bytes of a round whose entries are `parts`, which have `size` bytes together."""
+def encode_round(number: int, parts: Sequence[bytes | memoryview], size: int) -> tuple[bytes, bytes]:
+    """The checksum and the other bytes of a round whose entries are `parts`, which have `size` bytes together."""
     checked = b"".join([_SIZE_AND_NUMBER.pack(size, number), *parts])
-    return _CHECKSUM.pack(crc32c(checked)) + checked
+    return _CHECKSUM.pack(crc32c(checked)), checked
 
 
 def read_entries(file: File, first_round: int, on_corrupt: Callable[[], None]) -> Iterator[Entry]:

@@ -63,7 +63,8 @@ class Round:
     def _write_entries(self, file: JournalFile) -> None:
         is_new_file = not file.is_created
         try:
-            file.write(encode_round(self.number, self.parts, self.size))
+            checksum, checked = encode_round(self.number, self.parts, self.size)
+            file.write(checksum, checked)
         except OSError as error:
             self.fail(error, is_disk_failed=not is_shortage(error))
             return
