@@ -40,7 +40,8 @@ GRANT_MONITORING: Final = ("acl", "create", "--user", "USER", "--describe", "clu
 
 async def check_nodes(readings: Readings, line: Line) -> None:
     addresses = ", ".join(map(str, readings.admin.requester.pool.bootstrap))
-    silence = Problem(Level.FAILING, "The cluster is not responding", f"No broker answered in time at {addresses}.", ("doctor",))
+    detail = f"No broker answered in time at {addresses}. On a node's own machine, `odradek status` also checks for a stalled disk."
+    silence = Problem(Level.FAILING, "The cluster is not responding", detail, ("doctor",))
     try:
         with line.unless_answered(silence):
             listing, cluster = await readings.metadata()

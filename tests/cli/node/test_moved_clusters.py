@@ -1,5 +1,6 @@
 """A whole cluster that starts elsewhere, and acts on outside systems, needs the operator's choice between a move and a fork."""
 
+import os
 import shutil
 
 import pytest
@@ -8,6 +9,7 @@ from odradek.cli.main import main
 from odradek.cli.node import copy_check, location
 from odradek.cli.node.location import recording_location
 from odradek.cli.problems import ExitCode
+from odradek.storage.files.filesystem import FULL_SYNC
 from tests.cli.node.test_copy_check import quorum
 from tests.support.odradek_node import free_port
 from tests.support.shell_line import run_line
@@ -71,3 +73,36 @@ def test_another_host_name_counts_only_outside_a_container(copy, start, monkeypa
     monkeypatch.setattr(location, "_has_stable_host_name", lambda: has_stable_name)
 
     assert start(copy) == code
+
+
+@pytest.mark.parametrize(("file_system", "code"), [("ext4", ExitCode.REFUSED), ("nfs", ExitCode.DONE)])
+def test_copy_with_the_same_path_and_host_name_is_found_where_inode_numbers_are_stable(copy, start, monkeypatch, file_system, code):
+    monkeypatch.setattr(location, "file_system_type", lambda *_: file_system)
+    assert [start(copy, "--moved"), start(copy)] == [ExitCode.DONE, ExitCode.DONE]
+
+    shutil.copytree(copy.rename(copy.with_name("original")), copy)
+
+    assert start(copy) == code
+
+
+def test_record_of_an_earlier_release_needs_no_flag_and_gains_the_inode(copy, start, monkeypatch):
+    monkeypatch.setattr(location, "file_system_type", lambda *_: None)
+    assert start(copy, "--moved") == ExitCode.DONE
+    monkeypatch.setattr(location, "file_system_type", lambda *_: "xfs")
+
+    assert start(copy) == ExitCode.DONE
+    assert "\ninode=" in (copy / location.LOCATION_FILE).read_text()
+
+
+@pytest.mark.skipif(FULL_SYNC is not None, reason="macOS syncs through fcntl")
+def test_copied_files_are_synced_before_the_node_runs_and_its_record_before_it_is_ready(copy, start, monkeypatch):
+    synced = []
+    monkeypatch.setattr(os, "sync", lambda: synced.append("everything"))
+    monkeypatch.setattr(os, "fsync", lambda descriptor: synced.append(os.fstat(descriptor).st_ino))
+
+    assert start(copy, "--moved") == ExitCode.DONE
+
+    assert synced[-3:] == ["everything", (copy / location.LOCATION_FILE).stat().st_ino, copy.stat().st_ino]
+    synced.clear()
+    assert start(copy) == ExitCode.DONE
+    assert "everything" not in synced

@@ -66,7 +66,7 @@ class LeaderView:
 def reject_copy(nodes: Sequence[Settings], *, is_cluster_named: bool, earlier_place: str | None) -> None:
     """Query the cluster of these nodes, which start at another location than last time.
 
-    `earlier_place` is set if their path or machine has changed, and the user has not confirmed a move.
+    `earlier_place` is set if their path, machine or inode has changed, and the user has not confirmed a move.
 
     Raises:
         CommandFailed: a directory is a copy.

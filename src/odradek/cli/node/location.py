@@ -1,4 +1,5 @@
 """`odradek-location`, the file in which a node's metadata directory records where it runs: its addresses, its machine and its path.
+Its inode number tells it from a file-by-file copy with the same path and host name, as in another container.
 
 A directory that starts somewhere else was either moved or copied. `copy_check` finds out which, so only such a start pays for the check. A
 directory of an earlier release or of Apache Kafka has no record, and is checked too.
@@ -14,7 +15,7 @@ import sys
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from odradek.broker.quorum.machine_name import registered_endpoints
 from odradek.broker.ready_report import ReadyReport
@@ -24,14 +25,22 @@ from odradek.config.broker.precedence import metadata_log_directory
 from odradek.config.settings import Settings
 from odradek.net.loopback import is_loopback
 from odradek.storage.directories.metadata_location import METADATA_LOG
+from odradek.storage.files.bulk_sync import file_system_type
 from odradek.storage.files.filesystem import RealFileSystem
 
 log = logging.getLogger("odradek.cli")
 
 LOCATION_FILE: Final = "odradek-location"
+# These file systems store their inode numbers. Network, FUSE and overlay file systems may assign others at each mount.
+STABLE_INODE_TYPES: Final = ("ext4", "xfs")
 # Docker and Podman create these files. Kubernetes, ECS and systemd-nspawn set these variables.
 _CONTAINER_FILES: Final = ("/.dockerenv", "/run/.containerenv")
 _CONTAINER_VARIABLES: Final = ("KUBERNETES_SERVICE_HOST", "ECS_CONTAINER_METADATA_URI_V4", "container")
+
+
+class _Record(NamedTuple):
+    location: str
+    inode: str
 
 
 def check_location(nodes: Sequence[Settings], *, is_moved: bool, is_cluster_named: bool = True) -> None:
@@ -58,14 +67,30 @@ def add_moved_argument(parser: argparse.ArgumentParser) -> None:
 
 
 def _earlier_place(directory: Path) -> str | None:
-    """Where the directory last ran, if that was another path or machine. New addresses alone do not count, because DHCP changes them."""
-    _, has_machine, place = _recorded(directory).partition("\nmachine=")
+    """Where the directory last ran, if that was another path, machine or inode. New addresses do not count, because DHCP changes them."""
+    _, has_machine, place = _record_in(directory).location.partition("\nmachine=")
     machine, has_path, path = place.removesuffix("\n").partition("\ndirectory=")
     if not has_machine or not has_path:
         return None
     host_name = machine.partition(",")[0]
     is_other_machine = host_name != socket.gethostname() and _has_stable_host_name()
-    return f"{path} on {host_name}" if is_other_machine or path != os.path.realpath(directory) else None
+    is_elsewhere = is_other_machine or path != os.path.realpath(directory) or _has_other_inode(directory)
+    return f"{path} on {host_name}" if is_elsewhere else None
+
+
+def _has_other_inode(directory: Path) -> bool:
+    recorded, present = _record_in(directory).inode, _inode_of(directory)
+    return bool(recorded and present) and recorded != present
+
+
+def _inode_of(directory: Path) -> str:
+    """The inode number of the metadata log's folder, or nothing if it could change without a copy. `directory` may be a volume's root."""
+    try:
+        status = os.stat(directory / METADATA_LOG)
+        mount_table = Path("/proc/self/mountinfo").read_text(encoding="utf-8", errors="replace")
+    except OSError:
+        return ""
+    return str(status.st_ino) if file_system_type(mount_table, status.st_dev) in STABLE_INODE_TYPES else ""
 
 
 def _has_stable_host_name() -> bool:
@@ -88,12 +113,16 @@ def _record_and_call(settings: Settings, on_ready: Callable[[ReadyReport], None]
 
 def has_last_run_here(directory: Path) -> bool:
     """Whether the record in a metadata directory names this machine and this path, whatever the node's addresses were."""
-    recorded = _recorded(directory).partition("\n")[2]
-    return recorded in (_place_of(directory, is_local=True), _place_of(directory, is_local=False))
+    recorded = _record_in(directory).location.partition("\n")[2]
+    return recorded in (_place_of(directory, is_local=True), _place_of(directory, is_local=False)) and not _has_other_inode(directory)
 
 
 def _has_moved(settings: Settings) -> bool:
-    return _recorded(Path(metadata_log_directory(settings))) != _location_of(settings)
+    return _record_in(Path(metadata_log_directory(settings))) != _record_of(settings)
+
+
+def _record_of(settings: Settings) -> _Record:
+    return _Record(_location_of(settings), _inode_of(Path(metadata_log_directory(settings))))
 
 
 def _has_run(settings: Settings) -> bool:
@@ -115,17 +144,21 @@ def _place_of(directory: Path, *, is_local: bool) -> str:
     return f"machine={','.join([socket.gethostname(), *addresses])}\ndirectory={os.path.realpath(directory)}\n"
 
 
-def _recorded(directory: Path) -> str:
+def _record_in(directory: Path) -> _Record:
     try:
-        return os.fsdecode((directory / LOCATION_FILE).read_bytes())
+        text = os.fsdecode((directory / LOCATION_FILE).read_bytes())
     except OSError:
-        return ""
+        return _Record("", "")
+    location, has_inode, inode = text.rpartition("\ninode=")
+    return _Record(f"{location}\n", inode.strip()) if has_inode else _Record(text, "")
 
 
 def _record(settings: Settings) -> None:
     path = Path(metadata_log_directory(settings), LOCATION_FILE)
+    record = _record_of(settings)
+    text = f"{record.location}inode={record.inode}\n" if record.inode else record.location
     try:
-        RealFileSystem().replace(str(path), os.fsencode(_location_of(settings)), sync=True)
+        RealFileSystem().replace(str(path), os.fsencode(text), sync=True)
     except OSError as error:
         # A node must also start on a full disk. Without the record, each start is checked.
         log.info("cannot record where this node runs", extra={"file": str(path), "reason": error.strerror})

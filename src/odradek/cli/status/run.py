@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import argparse
+import asyncio
 import json
 import shutil
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS, add_bootstrap_arguments
@@ -17,11 +20,14 @@ from odradek.cli.output.report import add_output_argument
 from odradek.cli.output.table import JSON
 from odradek.cli.problems import ExitCode
 from odradek.cli.status.addresses import service_locators
+from odradek.cli.status.local_disks import stalled_disks
 from odradek.cli.status.screen import Selection, screen_lines, verdict_data
 from odradek.client.admin.admin_client import AdminClient
 from odradek.health.platform import TIMEOUT_MS_DEFAULT, Platform
+from odradek.health.servers import in_daemon_thread
 from odradek.health.verdict import Level, Verdict
 
+DISK_SEARCH_S_MAX: Final = 2.0
 _EXIT_CODES: Final = {Level.FAILING: ExitCode.REFUSED, Level.UNKNOWN: ExitCode.PARTLY_DONE, Level.DENIED: ExitCode.PARTLY_DONE}
 
 
@@ -47,6 +53,7 @@ def run(options: argparse.Namespace) -> int:
         platform = Platform(admin)
         while True:
             verdict = await platform.check(service_locators(options.bootstrap, options.context_settings), options.timeout)
+            await _add_stalled_disks(verdict, admin)
             if options.watch is not None and options.output != JSON:
                 sys.stdout.write(CLEAR_SCREEN if sys.stdout.isatty() else "\n")
             Report(list(_lines(verdict, options))).show()
@@ -55,6 +62,15 @@ def run(options: argparse.Namespace) -> int:
             await sleep(options.watch / 1_000)
 
     return on_cluster(options, show)
+
+
+async def _add_stalled_disks(verdict: Verdict, admin: AdminClient) -> None:
+    (nodes,) = [line for line in verdict.lines if line.name == "nodes"]
+    if nodes.level is Level.FAILING:
+        # The search reads the log directory, which the stalled disk can block too.
+        with suppress(TimeoutError):
+            async with asyncio.timeout(DISK_SEARCH_S_MAX):
+                nodes.problems[:0] = await in_daemon_thread(partial(stalled_disks, admin.requester.pool.bootstrap))
 
 
 def _lines(verdict: Verdict, options: argparse.Namespace) -> Sequence[str]:

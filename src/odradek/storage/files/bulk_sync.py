@@ -23,12 +23,17 @@ def is_trusted(kernel_release: str, mount_table: str, device: int) -> bool:
     version = re.match(r"(\d+)\.(\d+)", kernel_release)
     if version is None or (int(version[1]), int(version[2])) < KERNEL_MIN:
         return False
+    return file_system_type(mount_table, device) in TRUSTED_TYPES
+
+
+def file_system_type(mount_table: str, device: int) -> str | None:
+    """The type of the file system on `device`, such as ext4. `mount_table` has the format of proc_pid_mountinfo(5)."""
     number = f"{os.major(device)}:{os.minor(device)}"
     for line in mount_table.splitlines():
         mount, _, source = line.partition(" - ")
         if mount.split(" ")[2:3] == [number]:
-            return source.partition(" ")[0] in TRUSTED_TYPES
-    return False
+            return source.partition(" ")[0]
+    return None
 
 
 def can_sync(descriptor: int) -> bool:
