@@ -1,9 +1,10 @@
 """Odradek's default, which syncs before it acknowledges, beside Apache Kafka: the same load in turns, as ratios with their spread.
 
-    python -m benchmarks.durable [--kafka-syncs] [--three-nodes] [--sync-delay-ms 5] [--rows NAME,NAME]
+    python -m benchmarks.durable [--kafka-syncs] [--write-caching] [--three-nodes] [--sync-delay-ms 5] [--rows NAME,NAME]
 
 Apache Kafka has its default settings, so it does not sync. With `--kafka-syncs` it has `log.flush.interval.messages=1`, and syncs each
 partition's write. `--sync-delay-ms` imitates a slower disk for both products, by adding that time to every sync (`load/slow_sync.c`).
+`--write-caching` turns Odradek's syncs off, which shows what they cost.
 """
 
 from __future__ import annotations
@@ -32,7 +33,6 @@ from benchmarks.rows.row import OWN_LOAD, Row
 from benchmarks.rows.table import chosen_rows
 
 SMALL_BATCH_BYTES: Final = 170
-ODRADEK_SYNCS: Final = {"write.caching": "false"}
 KAFKA_SYNCS: Final = {"log.flush.interval.messages": "1"}
 
 
@@ -49,6 +49,18 @@ def _row(name: str, title: str, *, batch_bytes: int, partitions: int, connection
         load=f"{OWN_LOAD}: {connections} connections × {in_flight} in flight, {partitions} partitions",
         metrics=(more("requests", "k/s"), less("p99", "ms")),
         measure=partial(_produce, batch_bytes=batch_bytes, partitions=partitions, connections=connections, in_flight=in_flight),
+        warms_up=True,
+    )
+
+
+def _transactions_row(version: int) -> Row:
+    return Row(
+        name=f"transactions-v{version}",
+        title=f"Transactions of 100 records, version {version}",
+        load=f"{OWN_LOAD}: one producer without pauses",
+        metrics=(more("transactions", "/s"), less("commit p50", "ms"), less("commit p99", "ms")),
+        measure=partial(transactions.unpaced_figures, transaction_version=version),
+        warms_up=True,
     )
 
 
@@ -57,7 +69,8 @@ ROWS: Final = (
     _row("many", "Small records to 100 partitions", batch_bytes=SMALL_BATCH_BYTES, partitions=100, connections=50, in_flight=5),
     _row("batches", "16 KiB batches", batch_bytes=BATCH_BYTES, partitions=12, connections=8, in_flight=5),
     _row("large", "1 MB batches", batch_bytes=LARGE_BATCH_BYTES, partitions=4, connections=2, in_flight=2),
-    *chosen_rows("transactions-v1-1,transactions-v2-1", transactions.ROWS),
+    _transactions_row(1),
+    _transactions_row(2),
 )
 
 
@@ -68,13 +81,15 @@ def main() -> int:
     with tempfile.TemporaryDirectory() as directory:
         if options.sync_delay_ms > 0:
             _delay_syncs(Path(directory), options.sync_delay_ms)
-        compared = _compared(KAFKA_SYNCS if options.kafka_syncs else {}, is_cluster=options.three_nodes)
+        odradek_settings = {"write.caching": str(options.write_caching).lower()}
+        compared = _compared(odradek_settings, KAFKA_SYNCS if options.kafka_syncs else {}, is_cluster=options.three_nodes)
         return command.run_rows("benchmarks.durable", __doc__, _add_arguments, _rows, compared)
 
 
 def _add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--rows", metavar="NAME,NAME", help=f"only these of {', '.join(row.name for row in ROWS)}")
     parser.add_argument("--kafka-syncs", action="store_true", help="let Apache Kafka sync every write too")
+    parser.add_argument("--write-caching", action="store_true", help="let Odradek acknowledge unsynced writes")
     parser.add_argument("--three-nodes", action="store_true", help="three nodes of each product, with three replicas")
     parser.add_argument("--sync-delay-ms", type=int, default=0, metavar="MS", help="add this time to every sync")
 
@@ -83,14 +98,14 @@ def _rows(options: argparse.Namespace) -> Sequence[Row]:
     return chosen_rows(options.rows, ROWS)
 
 
-def _compared(kafka_settings: Mapping[str, str], *, is_cluster: bool) -> Compared:
+def _compared(odradek_settings: Mapping[str, str], kafka_settings: Mapping[str, str], *, is_cluster: bool) -> Compared:
     if is_cluster:
         return Compared(
-            lambda odradek, core: replace(clusters.odradek_cluster(odradek, core), settings={**clusters.SETTINGS, **ODRADEK_SYNCS}),
+            lambda odradek, core: replace(clusters.odradek_cluster(odradek, core), settings={**clusters.SETTINGS, **odradek_settings}),
             lambda core: replace(clusters.kafka_cluster(core), settings={**clusters.SETTINGS, **kafka_settings}),
         )
     return Compared(
-        lambda odradek, core: OdradekCandidate([str(odradek)], pinned_to=core, settings={**command.SETTINGS, **ODRADEK_SYNCS}),
+        lambda odradek, core: OdradekCandidate([str(odradek)], pinned_to=core, settings={**command.SETTINGS, **odradek_settings}),
         lambda core: KafkaCandidate(pinned_to=core, settings={**command.SETTINGS, **kafka_settings}),
     )
 

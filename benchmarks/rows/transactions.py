@@ -60,6 +60,13 @@ def _transactions(sessions: Sequence[Session], producers: int, transaction_versi
     return list(map(_figures, unpaced, paced))
 
 
+def unpaced_figures(session: Session, *, transaction_version: int) -> Mapping[str, float]:
+    """The figures of one producer that commits as fast as it can."""
+    await_coordinator(session.broker(), session.fresh_name("transactional"), OF_TRANSACTION)
+    outcome = _unpaced(session, 1, transaction_version)
+    return _figures(outcome, [outcome])
+
+
 def _figures(outcome: TransactionOutcome, paced: Sequence[TransactionOutcome]) -> Mapping[str, float]:
     commits = merged([part.commits for part in paced])
     figures = {
