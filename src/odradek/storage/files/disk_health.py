@@ -30,7 +30,7 @@ SLOW_SYNC_S: Final = 0.5
 SYNC_TIME_BOUNDS_S: Final = (0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0)
 # How long a disk counts as slow after such a write.
 SLOW_PERIOD_S: Final = 10.0
-# A disk is too slow for replicas if every write has taken this long for `SLOW_PERIOD_S`, and until a while after the last such write.
+# A disk is too slow for replicas if every write with its sync has taken this long for `SLOW_PERIOD_S`, and for a while after that.
 CRAWLING_WRITE_S: Final = 2.0
 CRAWLING_HOLD_S: Final = 30.0
 # The longest wait of the event loop for a sign of life: half of the quorum's default fetch timeout.
@@ -63,6 +63,8 @@ class DiskHealth:
         # The number of consecutive slow writes, and the duration of all slow writes.
         self.slow_streak = 0
         self.slow_total_s = 0.0
+        # How long the latest write has taken, including the wait for its thread.
+        self._write_s = 0.0
         self._crawling_since_s: float | None = None
         # The rounds of the journal: their durations, how many in a row were slow, and when the last of those ended.
         self.sync_times = Histogram(SYNC_TIME_BOUNDS_S)
@@ -96,7 +98,8 @@ class DiskHealth:
         now_s = self.now_s()
         if now_s - started_s < STALL_S:
             self._responded_s = now_s
-        self._crawling_since_s = self._note_crawling(self._crawling_since_s, started_s if queued_s is None else queued_s, now_s)
+        self._write_s = now_s - (started_s if queued_s is None else queued_s)
+        self._crawling_since_s = self._note_crawling(self._crawling_since_s, now_s - self._write_s, now_s)
         if now_s - started_s < SLOW_WRITE_S:
             self.slow_streak = 0
             return
@@ -109,7 +112,9 @@ class DiskHealth:
         now_s = self.now_s()
         duration_s = now_s - started_s
         self.sync_times.observe(duration_s)
-        self._syncs_crawling_since_s = self._note_crawling(self._syncs_crawling_since_s, started_s, now_s)
+        # A record waits for its write, and then for its sync. The writes of a healthy disk are not recorded.
+        write_s = self._write_s if self.is_slow and duration_s >= SLOW_SYNC_S else 0.0
+        self._syncs_crawling_since_s = self._note_crawling(self._syncs_crawling_since_s, started_s - write_s, now_s)
         if duration_s < SLOW_SYNC_S:
             self.slow_sync_streak = 0
         else:
