@@ -1,16 +1,19 @@
 """Joins, tables and aggregations equal a plain loop, whichever partitioners the producers use. The applications have no options."""
 
 import random
+import uuid
 import zlib
 from collections import Counter
 
 import confluent_kafka
 import pytest
 
+from odradek.cli.streams.rebuild_steps import Rebuild
 from odradek.client import partition_of_key
 from odradek.streams import minutes, tumbling
 from odradek.streams.assignment.topology_change import IncompatibleTopology
 from odradek.streams.query import LocalStore
+from odradek.streams.runtime.clients import Clients, Environment
 from odradek.streams.runtime.positions.offset_metadata import decode_offset_metadata
 from tests.sampling import random_seed
 from tests.streams.runtime.harness import DEFAULTS, counter, in_loop, roles, warnings
@@ -125,6 +128,26 @@ async def test_join_keeps_its_table_when_another_producer_appears_later(kafka, f
     await write(kafka, kafka.source, first, once_each("c", 4))
     async with pricing(kafka, **options).start():
         assert Counter(await kafka.values(3 * len(KEYS))) == expected | {"c new": 8, "c old": 4}
+
+
+@in_loop
+async def test_join_that_has_passed_a_misplaced_row_stops_and_a_rebuild_corrects_it(kafka):
+    await kafka.create(COUNT, prices_topic := f"prices.{kafka.name}")
+    await write(kafka, prices_topic, "murmur2", once_each("old", 0))
+    await write(kafka, kafka.source, "murmur2", once_each("tea", 60_000))
+    async with pricing(kafka).start():
+        await kafka.read(len(KEYS))
+    await write(kafka, prices_topic, "crc32", once_each("new", 1))
+    with pytest.raises(IncompatibleTopology, match=r"results of later records without it.*streams rebuild"):
+        async with pricing(kafka).start() as instance:
+            await instance.wait_until_running()
+
+    instance = pricing(kafka).start()
+    async with kafka.admin() as admin:
+        rebuild = Rebuild(instance.topology, Clients(instance.settings, Environment(), uuid.UUID(int=1), 0), admin)
+        await rebuild.delete_state(await rebuild.plan(), lambda: None)
+    async with instance:
+        assert Counter(await kafka.values(2 * len(KEYS))) == {"tea old": len(KEYS), "tea new": len(KEYS)}
 
 
 @in_loop

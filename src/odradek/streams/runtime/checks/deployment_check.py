@@ -112,8 +112,8 @@ class DeploymentCheck:
             await self._carry_over(comparison)
         values = self._clients.environment.offset_values
         values.update(placed.values | comparison.unlogged_partition_counts())
-        for level, message, details in placed.notes:
-            log.log(level, message, extra=details)
+        for message, details in placed.notes:
+            log.info(message, extra=details)
         # On a first start, another worker can have written to a changelog before its first commit.
         if (lost := comparison.lost_inputs()) and not await self._has_members():
             values.update({value_name(LOST_INPUT, topic): 1 for topic in lost})

@@ -8,7 +8,6 @@ that record too, so all of them follow.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Collection, Mapping
 from contextlib import aclosing
 from dataclasses import dataclass, field
@@ -20,20 +19,22 @@ from odradek.services.core.offset_values import value_name
 from odradek.streams.assignment.partitions import AssignmentError, lay_out_tasks
 from odradek.streams.assignment.topology_change import IncompatibleTopology
 from odradek.streams.edits.deployed import Deployed
+from odradek.streams.processors.timestamps import to_timestamp
+from odradek.streams.records import RecordMetadata
 from odradek.streams.runtime.batch_scans import keys_fit
 from odradek.streams.runtime.checks.key_placement import SAMPLE_OFFSETS, log_ranges, read_batches
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.group.topology_topics import subtopology_topics
+from odradek.streams.runtime.internal_topics import report_incompatibility
 from odradek.streams.runtime.positions.offset_metadata import decode_offset_metadata
-from odradek.streams.settings import GROUP_PROTOCOL
+from odradek.streams.serdes.serde import InputUse
+from odradek.streams.settings import GROUP_PROTOCOL, IDLE_PARTITION_MS
 from odradek.streams.stores.signatures import SIGNATURE_PREFIX
 from odradek.streams.topology.key_partitioners import KEY_PARTITIONERS
 from odradek.streams.topology.keyed_inputs import DECLARED, PARTITIONER_NAMES, KeyedInputs, keyed_inputs
 from odradek.streams.topology.nodes import SourceNode
 from odradek.streams.topology.realignment import Placement, placed_topology, realigned_topic
 from odradek.streams.topology.topology import Topology
-
-log = logging.getLogger("odradek.streams")
 
 # The kind of committed value that has a group's partitioner, as its position in PARTITIONER_NAMES.
 _PLACED: Final = "placed"
@@ -47,8 +48,8 @@ class PlacedProgram:
     topology: Topology
     values: dict[str, int] = field(default_factory=dict)
     needs_empty_group: bool = False
-    # The arguments of the log calls that describe a change.
-    notes: list[tuple[int, str, dict[str, str]]] = field(default_factory=list)
+    # The messages that describe a change, with their details.
+    notes: list[tuple[str, dict[str, str]]] = field(default_factory=list)
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,14 +134,17 @@ class InputPlacement:
             if not is_proven:
                 raise _unknown_state(found.misplaced)
             self._check_can_realign(group, found.misplaced, has_state=has_state)
-            details = {"topics": topics, "record": _position(found.misplaced)}
-            placed.notes.append((logging.INFO, "the producers use different partitioners, so the input is repartitioned", details))
             if has_state and self._was_overtaken(group, found.misplaced, name, count):
-                details = details | {"help": f"to join them again, {_REBUILD}"}
-                placed.notes.append((logging.WARNING, "a join has processed later records before it received a misplaced one", details))
+                reason = (
+                    f"the record at {_position(found.misplaced)} is not in the partition of its key, and a join has already committed "
+                    f"the results of later records without it. To correct them, {_REBUILD}"
+                )
+                report_incompatibility(reason, self._clients.settings)
+            details = {"topics": topics, "record": _position(found.misplaced)}
+            placed.notes.append(("the producers use different partitioners, so the input is repartitioned", details))
             return Placement(name, count, is_realigned=True)
         if name != group.declared_name and name not in recorded:
-            placed.notes.append((logging.INFO, "adopted the partitioner of the producers", {"topics": topics, "partitioner": name}))
+            placed.notes.append(("adopted the partitioner of the producers", {"topics": topics, "partitioner": name}))
         if is_proven:
             placed.values[value_name(_PLACED, group.labels[0])] = PARTITIONER_NAMES.index(name)
             placed.needs_empty_group |= bool(recorded) and name not in recorded
@@ -149,10 +153,10 @@ class InputPlacement:
     async def _offsets(self, group: KeyedInputs, *, is_suspect: bool) -> tuple[dict[TopicPartition, range], dict[TopicPartition, range]]:
         """A sample of the offsets before the application's position, and the offsets after it that have to be read now.
 
-        A join reads its whole backlog, because its other tasks could pass a misplaced record long before one of them finds it.
+        A join of a stream reads its whole backlog, because its other tasks could pass a misplaced record long before one of them finds it.
         """
         logs = await log_ranges(self._admin, self._partitions(self._topics(group)))
-        is_complete = is_suspect or self._is_join(group)
+        is_complete = is_suspect or self._joins_by_time(group)
         processed, waiting = {}, {}
         for partition, offsets in logs.items():
             reset = self._source(group, partition.topic).offset_reset or self._clients.main_consumer_settings["auto.offset.reset"]
@@ -195,17 +199,22 @@ class InputPlacement:
         )
 
     def _was_overtaken(self, group: KeyedInputs, record: ConsumerRecord, name: str, count: int) -> bool:
-        """Whether the task that should have received a record has committed later records of another input."""
+        """Whether the task that should have received a record has passed its time by more than any producer may be late."""
         source = self._source(group, record.topic)
-        if not self._is_join(group) or source.timestamp_extractor is not None or record.key is None:
+        if not self._joins_by_time(group) or source.is_preloaded or record.key is None:
             return False
         index = group.partitioner(name)(record.key[: -source.key_serde.window_suffix_bytes or None], count)
-        others = [TopicPartition(topic, index) for topic in self._all_topics(group) if topic != record.topic]
-        times_ms = [decode_offset_metadata(self._committed[one].metadata or "")[0] for one in others if one in self._committed]
-        return max(times_ms, default=-1) > record.timestamp_ms
+        topics = [topic for topic in self._all_topics(group) - {record.topic} if not self._source(group, topic).is_preloaded]
+        commits = filter(None, (self._committed.get(TopicPartition(topic, index)) for topic in topics))
+        passed_ms = max((decode_offset_metadata(commit.metadata or "")[0] for commit in commits), default=-1)
+        return 0 <= _timestamp_ms(source, record) < passed_ms - self._clients.settings[IDLE_PARTITION_MS]
 
-    def _is_join(self, group: KeyedInputs) -> bool:
-        return len(group.inputs) + len(group.repartitioned) > 1
+    def _joins_by_time(self, group: KeyedInputs) -> bool:
+        """The final rows of joined tables do not depend on the order in which their inputs are read."""
+        names = {source.name for source in (*group.inputs, *group.repartitioned)}
+        is_joined = any(len(names & joined) > 1 for joined in self._program.copartitioned_sources)
+        has_stream = any(not source.is_table for source in group.inputs)
+        return is_joined and (has_stream or any(source.topics[0].endswith("-repartition") for source in group.repartitioned))
 
     def _realigned(self, group: KeyedInputs) -> Placement | None:
         if not (topics := self._realigned_topics(group.labels)):
@@ -269,6 +278,19 @@ class InputPlacement:
 
     def _source(self, group: KeyedInputs, topic: str) -> SourceNode:
         return group.part.source_for(topic, self._program) or group.inputs[0]
+
+
+def _timestamp_ms(source: SourceNode, record: ConsumerRecord) -> int:
+    """-1 for a malformed record, which the task reports."""
+    if source.timestamp_extractor is None:
+        return record.timestamp_ms
+    metadata = RecordMetadata(record.timestamp_ms, record.headers, record.topic, record.partition, record.offset)
+    try:
+        key = None if record.key is None else source.key_serde.decoder(InputUse(record.topic, True))(record.key)
+        value = None if record.value is None else source.value_serde.decoder(InputUse(record.topic, False))(record.value)
+        return to_timestamp(source.timestamp_extractor(key, value, metadata))
+    except Exception:
+        return -1
 
 
 def _position(record: ConsumerRecord) -> str:
