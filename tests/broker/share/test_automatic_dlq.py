@@ -159,7 +159,7 @@ def test_deleted_jobs_are_reported_before_and_after_the_group_skips_them(make):
     assert json.loads(run_line(f"odradek group describe workers -o json -b {queue.kafka.bootstrap}").out)["skipped"] == 3
 
 
-def test_new_group_gets_the_waiting_jobs_except_aborted_ones_and_a_typo_creates_no_topic(make):
+def test_new_group_gets_the_waiting_jobs_except_aborted_ones_and_a_typo_creates_no_topic(make, caplog):
     queue = make(node_settings={"transaction.state.log.num.partitions": 1})
     with Producer(queue.kafka.bootstrap, {"transactional.id": "payments"}) as producer:
         producer.begin_transaction()
@@ -171,6 +171,7 @@ def test_new_group_gets_the_waiting_jobs_except_aborted_ones_and_a_typo_creates_
         consumer.subscribe(["jobs", "jbos"])
         assert [record.value for record in consumer.poll(timeout_s=60)] == [b"waiting"]
     assert "jbos" not in topic_names(queue)
+    assert caplog.text.count("the topic jbos does not exist") == 1
 
 
 def retry(queue, options="--all"):

@@ -21,6 +21,7 @@ from odradek.protocol.messages.incremental_alter_configs import (
     IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse,
 )
+from tests.config.changed_defaults import CHANGED_DEFAULTS
 from tests.support.metadata_propagation import wait_for_metadata
 from tests.support.node_in_process import NodeInProcess
 from tests.support.reference_kafka import ReferenceNode, missing_reason
@@ -107,6 +108,7 @@ CHANGES: tuple[tuple[int, str, str, int, str | None], ...] = (
             ("foo", "1"),
             ("share.auto.offset.reset", "by_duration:PT1H"),
             ("share.auto.offset.reset", "by_duration:-PT1H"),
+            ("share.isolation.level", "read_uncommitted"),
             ("streams.num.standby.replicas", "3"),
         )
     ),
@@ -118,6 +120,7 @@ CHANGES: tuple[tuple[int, str, str, int, str | None], ...] = (
     (CLIENT_METRICS, "", "interval.ms", SET, "5000"),
 )
 
+DEFAULT_SOURCE = 5
 DESCRIBED = ((TOPIC, "t"), (TOPIC, "gone"), (TOPIC, ""), (BROKER, ""), (BROKER, "2"), (BROKER, "x"), (GROUP, "g"), (CLIENT_METRICS, "m"))
 
 
@@ -144,6 +147,8 @@ def description(client: WireClient, resource_type: int, name: str) -> list[str]:
     lines = [f"{resource_type} {name!r}: {result.error_code} {result.error_message}"]
     for config in sorted(result.configs, key=lambda config: config.name):
         synonyms = [(synonym.name, synonym.value, int(synonym.source)) for synonym in config.synonyms]
+        if config.name in CHANGED_DEFAULTS:
+            synonyms = [synonym for synonym in synonyms if synonym[2] != DEFAULT_SOURCE]
         details = (config.value, config.read_only, int(config.config_source), config.is_sensitive, int(config.config_type), synonyms)
         lines.append(f"{resource_type} {name!r} {config.name}: {details}")
     return lines

@@ -137,6 +137,7 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
         self._tasks = ClientTasks(lambda _: inbox.changed.set())
         self._sessions: dict[int, ShareSession] = {}
         self._session_by_locks: dict[Locks, ShareSession] = {}
+        self._missing_topics: set[str] = set()
         self._session_tasks: list[asyncio.Task[None]] = []
         self._is_started = self._is_stopping = self._is_rescheduled = False
         self._clock: Callable[[], float] = time.monotonic
@@ -242,7 +243,9 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
 
         def on_done(task: asyncio.Task[None]) -> None:
             # This also covers a task that was cancelled before it started.
-            self._abandon(processing, running.pop(task))
+            call = running.pop(task)
+            if call in processing.calls.running:
+                self._abandon(processing, call)
             if not task.cancelled() and (error := task.exception()) is not None:
                 errors.append(error)
                 self.stop()
@@ -301,10 +304,9 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
 
     def _abandon(self, processing: Processing, call: Call) -> None:
         """Release the record of a call that has ended without an outcome."""
-        if call in processing.calls.running:
-            processing.calls.abandon(call)
-            self._finish(call.record, AcknowledgeType.RELEASE)
-            self._reschedule()
+        processing.calls.abandon(call)
+        self._finish(call.record, AcknowledgeType.RELEASE)
+        self._reschedule()
 
     def _reschedule(self) -> None:
         """End the wait in `_next_calls`, because held records may be due at another time."""
@@ -490,6 +492,7 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
             topic = self._leaders.topic(name)
             if self._leaders.error_of(name) == ErrorCode.INVALID_TOPIC_EXCEPTION:
                 self._inbox.fail(BrokerError(ErrorCode.INVALID_TOPIC_EXCEPTION, f"{name!r} is not a valid topic name"))
+            self._warn_if_missing(name)
             for index, described in topic.partitions.items() if topic is not None else ():
                 broker = self._pool.broker(described.leader_id)
                 if topic is not None and broker is not None and (topic.topic_id, index) in self._member.assignment:
@@ -499,6 +502,14 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
             session = self._sessions.get(node_id) or self._open_session(node_id)
             session.partitions = frozenset(partitions)
             session.wake.set()
+
+    def _warn_if_missing(self, name: str) -> None:
+        """Name a subscribed topic that does not exist, once, because it may be misspelled."""
+        if self._leaders.error_of(name) != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+            self._missing_topics.discard(name)
+        elif name not in self._missing_topics and not self._settings.is_given(ALLOW_AUTO_CREATE_TOPICS):
+            self._missing_topics.add(name)
+            log.warning("the topic %s does not exist; the consumer waits for it to be created", name)
 
     def _open_session(self, node_id: int) -> ShareSession:
         session = ShareSession(

@@ -99,8 +99,9 @@ class Calls:
     def add(self, records: Iterable[ShareRecord]) -> list[Call]:
         """Take new records, and return the calls that start now."""
         calls = []
+        is_paused = self._is_paused
         for record in records:
-            if self._is_paused:
+            if is_paused:
                 self._hold(record)
             elif self._released and _position(record) in self._released:
                 job = self._hold(record)
