@@ -1,11 +1,13 @@
-"""The first records of an Iceberg table do not fix wrong types, and a misfit affects only its own field."""
+"""The first records of an Iceberg table do not fix wrong types, and a value of another kind changes only its own field."""
 
 import json
 
+import pyarrow as pa
 import pytest
 
 from odradek.iceberg.topic_writer import TopicKeeping
 from odradek.tables import json_values
+from odradek.tables.data_files import read_rows
 from odradek.tables.layout import Form, Layout
 from odradek.tables.log_position import LogPosition
 from tests.tables.test_iceberg_table import opened
@@ -36,13 +38,24 @@ def test_field_gets_its_type_from_its_first_value(tmp_path, caplog):
     assert (table.properties["odradek.misfits"], caplog.messages) == ("0", [])
 
 
-def test_misfit_is_null_counted_and_logged(tmp_path, caplog):
-    odd = {"id": 2, "lines": [{"sku": "b", "price": "n/a"}, {"sku": "c", "price": 3.0}]}
-    table, rows = committed(tmp_path, {"id": 1, "lines": [{"sku": "a", "price": 10}]}, odd, odd)
-    assert rows["value"][2].as_py() == {"id": 2, "lines": [{"sku": "b", "price": None}, {"sku": "c", "price": 3}]}
-    assert json.loads(rows["value_bytes"][2].as_py()) == odd
+def test_text_among_numbers_turns_only_its_own_field_into_text(tmp_path, caplog):
+    odd = {"id": 2, "lines": [{"sku": "b", "price": "n/a"}, {"sku": "c", "price": 3.5}]}
+    table, _ = committed(tmp_path, {"id": 1, "lines": [{"sku": "a", "price": 10}]}, {"id": 3}, odd)
+    # pyiceberg's scan turns a null list of structs into an empty one.
+    rows = pa.concat_tables(read_rows(table, task) for task in table.scan().plan_files()).sort_by("offset")
+    assert rows["value"].to_pylist() == [
+        {"id": 1, "lines": [{"sku": "a", "price": "10"}]},
+        {"id": 3, "lines": None},
+        {"id": 2, "lines": [{"sku": "b", "price": "n/a"}, {"sku": "c", "price": "3.5"}]},
+    ]
+    assert (table.properties["odradek.misfits"], caplog.messages) == ("0", [])
+
+
+def test_value_that_is_not_json_is_kept_counted_and_logged(tmp_path, caplog):
+    table, rows = committed(tmp_path, {"id": 1}, b"{", b"{")
+    assert (rows["value"].to_pylist(), rows["value_bytes"].to_pylist()) == ([{"id": 1}, None, None], [None, b"{", b"{"])
     assert (table.properties["odradek.misfits"], table.current_snapshot().summary["odradek.misfits"]) == ("2", "1")
-    assert [one.fields for one in caplog.records if one.levelname == "WARNING"] == ["'value.lines.price' (1)"] * 2
+    assert [one.fields for one in caplog.records if one.levelname == "WARNING"] == ["'value' (1)"] * 2
 
 
 def test_new_field_gets_a_column_after_many_misfits():

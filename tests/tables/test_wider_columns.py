@@ -1,4 +1,4 @@
-"""An Iceberg table widens a number column instead of rounding a number or writing null."""
+"""An Iceberg table widens a column instead of rounding a number or writing null."""
 
 import json
 import random
@@ -8,9 +8,11 @@ import pyarrow as pa
 import pytest
 from pyiceberg.transforms import IdentityTransform
 
+from odradek.base.errors import OdradekError
 from odradek.iceberg.topic_writer import TopicKeeping
 from odradek.tables import column_rewrite
-from odradek.tables.iceberg_table import OffsetsMoved
+from odradek.tables.catalog import catalog_properties
+from odradek.tables.iceberg_table import IcebergTable, OffsetsMoved
 from odradek.tables.log_position import LogPosition
 from odradek.tables.rounded_numbers import has_rounded_numbers
 from tests.sampling import random_seed
@@ -56,22 +58,67 @@ def test_field_can_widen_and_gain_a_member_in_one_commit(tmp_path):
     assert rows["value"].to_pylist() == [{"a": {"b": 1.0, "c": None}}, {"a": {"b": 1.5, "c": 2}}]
 
 
-def test_number_that_no_column_holds_with_the_earlier_ones_is_a_misfit(tmp_path, caplog):
-    table, rows = committed(tmp_path, *map(with_amount, ["1e-300", "1.234567890123456789"]))
+@pytest.mark.parametrize(
+    "texts",
+    [
+        ["1e-300", "1.234567890123456789"],
+        ["7", "1" * 39],
+        ["7", "0.5", "1.234567890123456789", "0." + "1" * 39],
+        ["7", "true"],
+        ["true", "7"],
+        ['{"net": 1.5, "tags": ["é"]}', "7"],
+        ["[1, 2]", '{"net": 1}'],
+    ],
+)
+def test_values_that_no_other_type_holds_together_become_text(tmp_path, caplog, texts):
+    table, rows = committed(tmp_path, with_amount("null"), *map(with_amount, texts))
 
-    assert (amounts(rows), table.properties["odradek.misfits"]) == ([1e-300, None], "1")
-    assert b"1.234567890123456789" in rows["value_bytes"][1].as_py()
-    assert "fields do not fit their columns and are null" in caplog.messages
-    assert len(list(tmp_path.rglob("*.parquet"))) == 2
+    assert (amounts(rows), table.properties["odradek.misfits"], caplog.messages) == ([None, *texts], "0", [])
 
 
-def test_partitioned_table_reports_the_misfit(tmp_path, caplog):
+def test_partitioned_table_widens_and_keeps_the_partitions_of_its_files(tmp_path):
     table, _ = committed(tmp_path, with_amount("1"))
-    table.update_spec().add_field("partition", IdentityTransform(), "by_partition").commit()
+    table.update_spec().add_field("offset", IdentityTransform(), "by_offset").commit()
 
-    _, rows = committed(tmp_path, with_amount("4.5"))
+    table, rows = committed(tmp_path, *map(with_amount, ["2", "3", "4.5"]))
 
-    assert (amounts(rows), "a column cannot be widened" in caplog.messages) == ([1, None], True)
+    assert amounts(rows) == [1, 2, 3, 4.5]
+    files = [task.file for task in table.scan().plan_files()]
+    assert sorted((file.spec_id, *(file.partition[index] for index in range(len(file.partition)))) for file in files) == [
+        (0,),
+        (1, 1),
+        (1, 2),
+        (1, 3),
+    ]
+    assert amounts(table.scan(row_filter="offset = 2").to_arrow()) == [3]
+
+
+def test_table_that_is_partitioned_by_the_field_stalls_instead_of_writing_null(tmp_path):
+    table, _ = committed(tmp_path, with_amount("1"))
+    table.update_spec().add_field("value.amount", IdentityTransform(), "by_amount").commit()
+
+    with pytest.raises(OdradekError, match=r"wider type for value\.amount .* set odradek\.iceberg\.table"):
+        committed(tmp_path, with_amount("4.5"))
+
+    assert opened(tmp_path).positions()[0].next_offset == 1
+
+
+def event(key, amount):
+    value = b'{"op": "c", "before": null, "after": {"id": %d, "amount": %s}, "source": {"lsn": %d}}' % (key, amount.encode(), key)
+    rows = encoded(value)
+    return rows.set_column(rows.schema.get_field_index("key"), rows.schema.field("key"), [[b'{"id": %d}' % key]])
+
+
+@pytest.mark.parametrize(("last", "expected"), [("4.5", [10, 4.5]), ('"NaN"', ["10", "NaN"])])
+def test_keyed_table_of_change_events_widens(tmp_path, last, expected):
+    table = IcebergTable(catalog_properties(str(tmp_path), "", {}), "kafka", "orders", "id", is_keyed=True)
+    for offset, (key, amount) in enumerate([(1, "10"), (2, "20"), (2, last)]):
+        rows = event(key, amount)
+        rows = rows.set_column(1, rows.schema.field(1), [[offset]])
+        TopicKeeping("orders", None, None, table, None)._append([rows], table.positions(), {0: LogPosition(offset + 1)})
+
+    assert amounts(table.table.scan().to_arrow().sort_by("offset")) == expected
+    assert (table.properties["odradek.misfits"], table.properties["odradek.warning.copy"]) == ("0", "")
 
 
 def append(table, partition, value):

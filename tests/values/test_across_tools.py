@@ -131,6 +131,17 @@ def test_typed_iceberg_table_gains_fields_and_keeps_misfits_as_bytes(registry, t
     )
 
 
+def test_typed_iceberg_column_becomes_text_for_a_decimal_of_over_38_digits(registry, tmp_path):
+    decimal = {"type": "bytes", "logicalType": "decimal", "precision": 50, "scale": 2}
+    serde = AvroSerde(registry, record(total=decimal, parts={"type": "map", "values": decimal}, fee=decimal))
+    totals = ["1.25", "9" * 45 + ".75"]
+    values = [serde.serialize("long", {"total": Decimal(text), "parts": {"a": Decimal(text)}, "fee": Decimal(1)}) for text in totals]
+
+    _, rows = committed(tmp_path, *values, registered=RegisteredValues(registry), form=Form.SCHEMA, topic="long")
+
+    assert rows["value"].to_pylist() == [{"total": text, "parts": [("a", text)], "fee": Decimal(1)} for text in totals]
+
+
 @pytest.mark.parametrize("form", [Form.AUTO, Form.SCHEMA])
 def test_iceberg_table_follows_a_rename_and_warns_about_a_new_default(registry, tmp_path, caplog, form):
     options = {"registered": RegisteredValues(registry), "form": form, "topic": (topic := f"renamed-{form}")}

@@ -236,8 +236,7 @@ class TopicKeeping:
         layout = self._layout(tables) if keyed is None else self._followed(self._layout(tables), keyed)
         if self._values is None and (layout.typed or self._form is Form.SCHEMA):
             raise OdradekError("column types from schemas need a registry: set odradek.iceberg.registry")
-        # The columns of change events follow the types of their source table instead.
-        rows = self._arranged(layout, raw, misfits, may_widen=keyed is None or keyed.upserts.audit is None)
+        rows = self._arranged(layout, raw, misfits, self._retyped_columns(layout, keyed))
         if self._values is None:
             self._warn_of_undecoded(raw, layout)
         self._report({})
@@ -253,25 +252,30 @@ class TopicKeeping:
                 extra={
                     "topic": self._topic,
                     "fields": misfits_text(misfits),
-                    "help": (
-                        "value_bytes or key_bytes has the originals; "
-                        "to infer the types again, drop the table while the log still has all records"
-                    ),
+                    "help": "value_bytes or key_bytes has the originals",
                 },
             )
         self._report({"topic": self._topic, "misfits": misfits.total(), "unapplied": self._warn_of_unapplied(keyed) if keyed else 0})
 
-    def _arranged(self, layout: Layout, raw: pa.Table, misfits: Counter[str], *, may_widen: bool) -> pa.Table:
+    def _arranged(self, layout: Layout, raw: pa.Table, misfits: Counter[str], kept: Collection[str]) -> pa.Table:
+        """Widen the columns that need it, except the `kept` ones."""
         values, found = self._values, Counter[str]()
         arrange = layout.arranged if values is None else partial(values.arranged, self._topic, layout)
         rows = arrange(raw, may_grow=True, misfits=found)
-        if may_widen and found:
+        if found:
             grown = Layout.of_schema(rows.schema)
             unfit = grown.misfit_values(rows) if values is None else values.misfit_values(self._topic, grown, raw, rows)
-            if (wider := self._wider_columns.widened(grown, unfit)) != grown:
-                return self._arranged(wider, raw, misfits, may_widen=True)
+            if (wider := self._wider_columns.widened(grown, grown.widened(unfit, found), kept)) != grown:
+                return self._arranged(wider, raw, misfits, kept)
         misfits += found
         return rows
+
+    def _retyped_columns(self, layout: Layout, keyed: KeyedRecords | None) -> list[str]:
+        """The columns of change events that follow a new type of their source table. Only its earlier rows can have other values."""
+        if keyed is None or keyed.upserts.audit is None or not pa.types.is_struct(layout.value):
+            return []
+        versions = keyed.upserts.audit.versions(self._table.table)
+        return [field.name for field in layout.value if len(versions.labels(field.name)) > 1]
 
     def _warn_of_undecoded(self, raw: pa.Table, layout: Layout) -> None:
         """Call this before the commit, so that no table has such values without the warning. In a struct column, they are misfits."""

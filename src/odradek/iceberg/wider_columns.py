@@ -1,17 +1,17 @@
-"""Widens a table's number columns when a commit has numbers that they cannot hold. A value of another kind never changes a column."""
+"""Widens a table's columns when a commit has values that they cannot hold. Text is the widest type."""
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import replace
 from typing import Final, final
 
 import pyarrow as pa
 
-from odradek.tables.column_rewrite import CannotRewrite
 from odradek.tables.iceberg_table import IcebergTable
 from odradek.tables.layout import Layout
+from odradek.tables.wider_arrays import NumberChanges
 from odradek.tables.wider_types import USUAL_SCALE
 from odradek.values.decimal_header import PRECISION
 
@@ -28,15 +28,21 @@ class WiderColumns:
         # The fields that the stored rows do not fit. Each costs a read of the table.
         self._rejected: set[pa.Field] = set()
 
-    def widened(self, layout: Layout, misfits: Sequence[bytes]) -> Layout:
-        """Return the layout for a commit with these misfits, after giving the table's existing fields its types."""
-        wider, stored = layout.widened(misfits, allows_text=False), self._table.layout
+    def widened(self, layout: Layout, wider: Layout, kept: Collection[str]) -> Layout:
+        """Return the layout for a commit that needs `wider`, after giving the table's existing fields its types.
+
+        The `kept` fields do not change. Raises OdradekError if the table cannot be rewritten.
+        """
         if wider == layout:
             return layout
-        existing = {field.name: field for field in stored.value} if stored is not None and stored.has_json_fields else {}
+        stored = self._table.layout
+        existing = {field.name: field for field in stored.value} if stored is not None and pa.types.is_struct(stored.value) else {}
         fields = []
         for before, wanted in zip(layout.value, wider.value, strict=True):
-            fields.append(self._replaced(existing[before.name], before, wanted) if wanted != before and before.name in existing else wanted)
+            if wanted == before or before.name in kept:
+                fields.append(before)
+            else:
+                fields.append(self._replaced(existing[before.name], before, wanted) if before.name in existing else wanted)
         return replace(layout, value=pa.struct(fields))
 
     def _replaced(self, stored: pa.Field, before: pa.Field, wanted: pa.Field) -> pa.Field:
@@ -49,35 +55,37 @@ class WiderColumns:
                 continue
             try:
                 self._table.widen([field], self._on_progress)
-            except CannotRewrite as error:
+            except NumberChanges:
                 self._rejected.add(field)
-                log.warning("a column cannot be widened", extra={"column": field.name, "type": str(field.type), "reason": str(error)})
             else:
                 log.info("a column was widened", extra={"column": field.name, "type": str(field.type)})
                 return candidate
-        return before
+        raise AssertionError("the last candidate is text, which holds every value")
 
 
 def _candidates(before: pa.Field, wanted: pa.Field) -> Iterator[pa.Field]:
-    """A stored integer can be too large for a double, and a stored double can need a larger scale."""
+    """A stored integer can be too large for a double, and a stored double can need a larger scale, or more digits than a decimal has."""
     yield wanted
-    for scale in (USUAL_SCALE, _FINE_SCALE):
-        yield wanted.with_type(_with_decimals(before.type, wanted.type, scale))
+    for number_type in (pa.decimal128(PRECISION, USUAL_SCALE), pa.decimal128(PRECISION, _FINE_SCALE), pa.string()):
+        yield wanted.with_type(_at_least(number_type, before.type, wanted.type))
 
 
-def _with_decimals(before: pa.DataType, wanted: pa.DataType, scale: int) -> pa.DataType:
-    """Give each number that changes its type at least this scale."""
-    if pa.types.is_struct(wanted):
-        return pa.struct([field.with_type(_with_decimals(before.field(field.name).type, field.type, scale)) for field in wanted])
-    if pa.types.is_list(wanted):
-        return pa.list_(_with_decimals(before.value_type, wanted.value_type, scale))
-    if before == wanted or (pa.types.is_decimal(wanted) and wanted.scale >= scale):
+def _at_least(least: pa.DataType, before: pa.DataType, wanted: pa.DataType) -> pa.DataType:
+    """Give each number that changes its type at least this decimal or text type."""
+    if before == wanted or pa.types.is_string(wanted) or pa.types.is_map(wanted):
         return wanted
-    return pa.decimal128(PRECISION, scale)
+    if pa.types.is_struct(wanted):
+        return pa.struct([field.with_type(_at_least(least, before.field(field.name).type, field.type)) for field in wanted])
+    if pa.types.is_list(wanted):
+        return pa.list_(_at_least(least, before.value_type, wanted.value_type))
+    has_scale = pa.types.is_decimal(wanted) and pa.types.is_decimal(least) and wanted.scale >= least.scale
+    return wanted if has_scale else least
 
 
 def _stored_part(column: pa.DataType, stored: pa.DataType) -> pa.DataType:
     """Remove the members that the table does not have yet."""
-    if pa.types.is_struct(stored):
+    if pa.types.is_struct(column):
         return pa.struct([field.with_type(_stored_part(column.field(field.name).type, field.type)) for field in stored])
-    return pa.list_(_stored_part(column.value_type, stored.value_type)) if pa.types.is_list(stored) else column
+    if pa.types.is_map(column):
+        return pa.map_(stored.key_type, _stored_part(column.item_type, stored.item_type))
+    return pa.list_(_stored_part(column.value_type, stored.value_type)) if pa.types.is_list(column) else column

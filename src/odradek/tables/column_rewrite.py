@@ -1,4 +1,4 @@
-"""Gives fields of an Iceberg table's `value` wider number types. Iceberg cannot turn a long into a double, so every data file is rewritten.
+"""Gives fields of an Iceberg table's `value` wider types. Iceberg cannot turn a long into a double, so every data file is rewritten.
 
 One commit replaces the fields and the files, so a reader sees all rows in the old type or in the new one. After a commit of another writer,
 only the files that it has changed are rewritten again.
@@ -21,24 +21,23 @@ from pyiceberg.table import FileScanTask, Table
 from pyiceberg.table.update import AddSchemaUpdate, AssertCurrentSchemaId, SetCurrentSchemaUpdate
 from pyiceberg.types import StructType
 
+from odradek.base.errors import OdradekError
 from odradek.tables.data_files import delete_files, exclusive_deletes, read_rows, write_rows
 from odradek.tables.orphan_files import CLEANUP_PROPERTY
 from odradek.tables.snapshots import FileChanges, commit_snapshot
 from odradek.tables.table_positions import offsets_summary
+from odradek.tables.wider_arrays import widened_array
 
 _VALUE: Final = "value"
 ATTEMPTS_MAX: Final = 20
-
-
-class CannotRewrite(Exception):
-    """A stored number would change in the new type, or the table has files that only other engines can rewrite."""
 
 
 def rewrite_fields(table: Table, fields: Sequence[pa.Field], on_progress: Callable[[], None]) -> None:
     """Replace the fields with these names. `table` is current afterwards.
 
     Raises:
-        CannotRewrite: the table is unchanged.
+        NumberChanges: a stored number does not fit its new type. The table is unchanged.
+        OdradekError: no type can replace that of a field.
         CommitFailedException: another writer has changed the schema, or keeps changing the files.
     """
     schema_id, cleanup = table.metadata.current_schema_id, table.properties.get(CLEANUP_PROPERTY)
@@ -50,10 +49,10 @@ def rewrite_fields(table: Table, fields: Sequence[pa.Field], on_progress: Callab
             # A cleanup may have deleted the new files as orphans.
             if (table.metadata.current_schema_id, table.properties.get(CLEANUP_PROPERTY)) != (schema_id, cleanup):
                 break
-            staged, tasks = _with_fields(table, fields), _readable_files(table)
+            staged, tasks = _with_fields(table, fields), _readable_files(table, fields)
             for task in tasks:
                 if _identity(task) not in rewritten:
-                    rewritten[_identity(task)] = write_rows(staged, _converted(read_rows(table, task), fields))
+                    rewritten[_identity(task)] = write_rows(staged, _converted(read_rows(table, task), fields), replaced=task.file)
                     on_progress()
             changes = FileChanges(
                 added=[file for task in tasks for file in rewritten[_identity(task)]],
@@ -79,13 +78,24 @@ def _identity(task: FileScanTask) -> tuple[str, frozenset[str]]:
     return task.file.file_path, frozenset(file.file_path for file in task.delete_files)
 
 
-def _readable_files(table: Table) -> list[FileScanTask]:
-    if not all(spec.is_unpartitioned() for spec in table.specs().values()):
-        raise CannotRewrite("the table is partitioned")
+def _readable_files(table: Table, fields: Sequence[pa.Field]) -> list[FileScanTask]:
+    """Raises OdradekError unless the fields can be replaced."""
+    arranging = [part.source_id for order in (*table.specs().values(), table.sort_order()) for part in order.fields]
+    paths = [f"{table.schema().find_column_name(field_id)}." for field_id in arranging]
+    if any(path.startswith(f"{_VALUE}.{field.name}.") for path in paths for field in fields):
+        raise _cannot_rewrite(table, fields, "the table is or was partitioned or sorted by it")
     tasks = list(table.scan().plan_files())
     if any(task.file.file_format != FileFormat.PARQUET for task in tasks):
-        raise CannotRewrite("the table has files in another format than Parquet")
+        raise _cannot_rewrite(table, fields, "the table has files in another format than Parquet")
     return tasks
+
+
+def _cannot_rewrite(table: Table, fields: Sequence[pa.Field], reason: str) -> OdradekError:
+    columns = ", ".join(f"{_VALUE}.{field.name}" for field in fields)
+    return OdradekError(
+        f"new records need a wider type for {columns} of {'.'.join(table.name())}, but {reason}: "
+        "set odradek.iceberg.table to an unused name, and the node fills that table from the start of the log"
+    )
 
 
 def _with_fields(table: Table, fields: Sequence[pa.Field]) -> Table:
@@ -108,17 +118,5 @@ def _converted(rows: pa.Table, fields: Sequence[pa.Field]) -> pa.Table:
     wanted = {field.name: field.type for field in fields}
     column = rows.column(_VALUE)
     target = pa.struct([field.with_type(wanted.get(field.name, field.type)) for field in column.type])
-    try:
-        # A double becomes the decimal that it prints as. Both casts fail unless the value stays the same.
-        converted = column.cast(_text_before_decimals(column.type, target)).cast(target)
-    except pa.ArrowInvalid as error:
-        raise CannotRewrite("an earlier number does not fit the wider type") from error
+    converted = pa.chunked_array([widened_array(chunk, target) for chunk in column.chunks], target)
     return rows.set_column(rows.schema.get_field_index(_VALUE), _VALUE, converted)
-
-
-def _text_before_decimals(source: pa.DataType, target: pa.DataType) -> pa.DataType:
-    if pa.types.is_struct(target):
-        return pa.struct([field.with_type(_text_before_decimals(source.field(field.name).type, field.type)) for field in target])
-    if pa.types.is_list(target) or pa.types.is_large_list(target):
-        return pa.list_(_text_before_decimals(source.value_type, target.value_type))
-    return pa.string() if pa.types.is_decimal(target) and source != target else target

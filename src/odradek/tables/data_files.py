@@ -1,4 +1,4 @@
-"""Reads and writes single data files and position delete files of an unpartitioned Iceberg table."""
+"""Reads and writes single data files and position delete files of an Iceberg table. It does not compute partition values."""
 
 from __future__ import annotations
 
@@ -36,8 +36,8 @@ def target_file_bytes(table: Table) -> int:
     return int(table.properties.get(TableProperties.WRITE_TARGET_FILE_SIZE_BYTES, TableProperties.WRITE_TARGET_FILE_SIZE_BYTES_DEFAULT))
 
 
-def write_rows(table: Table, rows: pa.Table) -> list[DataFile]:
-    """Write rows whose columns the table has."""
+def write_rows(table: Table, rows: pa.Table, *, replaced: DataFile | None = None) -> list[DataFile]:
+    """Write rows whose columns the table has. They are in the partition of the `replaced` file, or else the table is unpartitioned."""
     if not len(rows):
         return []
     source, target = pyarrow_to_schema(rows.schema, name_mapping=table.schema().name_mapping), sanitize_column_names(table.schema())
@@ -46,7 +46,7 @@ def write_rows(table: Table, rows: pa.Table) -> list[DataFile]:
         output = table.io.new_output(locations(table).new_data_location(f"{uuid4()}.parquet"))
         with FileFormatFactory.get(FileFormat.PARQUET).create_writer(output, target, table.properties) as writer:
             writer.write(pa.Table.from_batches([projected(one, source, target, has_field_ids=True) for one in batches]))
-        files.append(_file_entry(DataFileContent.DATA, output, **writer.result().to_serialized_dict()))
+        files.append(_file_entry(table, DataFileContent.DATA, output, replaced, **writer.result().to_serialized_dict()))
     return files
 
 
@@ -81,18 +81,21 @@ def write_deletes(table: Table, data_file: DataFile, positions: pa.Array) -> Dat
         pq.write_table(rows, stream, compression="zstd", use_dictionary=["file_path"], store_schema=False)
     # Equal bounds tell readers that no other data file needs this file.
     bounds = {_PATH_ID: data_file.file_path.encode()}
-    return _file_entry(DataFileContent.POSITION_DELETES, output, record_count=len(positions), lower_bounds=bounds, upper_bounds=bounds)
+    statistics = {"record_count": len(positions), "lower_bounds": bounds, "upper_bounds": bounds}
+    return _file_entry(table, DataFileContent.POSITION_DELETES, output, None, **statistics)
 
 
-def _file_entry(content: DataFileContent, output: OutputFile, **statistics: object) -> DataFile:
-    return DataFile.from_args(
+def _file_entry(table: Table, content: DataFileContent, output: OutputFile, replaced: DataFile | None, **statistics: object) -> DataFile:
+    file = DataFile.from_args(
         content=content,
         file_path=output.location,
         file_format=FileFormat.PARQUET,
-        partition=Record(),
+        partition=Record() if replaced is None else replaced.partition,
         file_size_in_bytes=len(output),
         **statistics,
     )
+    file.spec_id = table.spec().spec_id if replaced is None else replaced.spec_id
+    return file
 
 
 def exclusive_deletes(task: FileScanTask) -> list[DataFile]:

@@ -198,7 +198,7 @@ class IcebergTable:
         raise CommitFailedException(f"{ATTEMPTS_MAX} commits to {self._name} in a row lost to other writers")
 
     def widen(self, fields: Sequence[pa.Field], on_progress: Callable[[], None]) -> None:
-        """Give these fields of an existing table's `value` their new types. Raises CannotRewrite, and as `append`."""
+        """Give these fields of an existing table's `value` their new types. Raises as `rewrite_fields` and `append`."""
         assert self.table is not None, "the table exists"
         self._checked_positions(self.table)
         try:

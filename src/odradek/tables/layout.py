@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import sys
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final, Self, final
@@ -20,7 +20,7 @@ from odradek.tables.column_names import without_clashes
 from odradek.tables.json_values import grown_type, json_objects, struct_column, struct_type
 from odradek.tables.record_columns import RAW_SCHEMA
 from odradek.tables.text_columns import with_text_types
-from odradek.tables.wider_types import wider_struct
+from odradek.tables.wider_types import wider_struct, with_text_numbers
 from odradek.values.decimal_header import DECIMALS_HEADER, parse_headers
 from odradek.values.inference import integer_format
 
@@ -155,13 +155,15 @@ class Layout:
         """The values that do not fit columns which were inferred from JSON."""
         return _present([arranged], "value" + _BYTES_SUFFIX) if self.has_json_fields else []
 
-    def widened(self, misfits: Sequence[bytes], *, allows_text: bool, adds_fields: bool = False) -> Self:
-        """Return this layout with the types that its `misfit_values` need. See `wider_struct`."""
+    def widened(self, misfits: Sequence[bytes], misfit_paths: Collection[str], *, adds_fields: bool = False) -> Self:
+        """Return this layout with the types that its `misfit_values` need. The types of schemas follow `misfit_paths` instead."""
+        if "value" in self.typed and pa.types.is_struct(self.value):
+            return replace(self, value=with_text_numbers(self.value, misfit_paths))
         if not misfits:
             return self
         objects = list(json_objects(misfits))
         value = grown_type(self.value, objects, ignores_case=False) if adds_fields else self.value
-        return replace(self, value=wider_struct(value, objects, allows_text=allows_text))
+        return replace(self, value=wider_struct(value, objects))
 
 
 def misfit_count(table: pa.Table) -> int:

@@ -143,7 +143,7 @@ def commit_updates(table: Table, updates: Sequence[TableUpdate], requirements: S
 def _summary(table: Table, changes: FileChanges, more: Mapping[str, str]) -> Summary:
     collector, parent = SnapshotSummaryCollector(), table.current_snapshot()
     for file in changes.added:
-        collector.add_file(file, table.schema())
+        collector.add_file(file, table.schema(), table.specs()[file.spec_id])
     for file in changes.removed:
         collector.remove_file(file, table.schema(), table.specs()[file.spec_id])
     # pyiceberg does not compute the totals of a `replace`, which are those of an overwrite.
@@ -160,7 +160,7 @@ def _manifests(table: Table, snapshot_id: int, changes: FileChanges) -> Iterator
     for file in changes.added:
         content = ManifestContent.DATA if file.content == DataFileContent.DATA else ManifestContent.DELETES
         entry = ManifestEntry.from_args(status=ManifestEntryStatus.ADDED, snapshot_id=snapshot_id, data_file=file)
-        groups.setdefault((content, table.spec().spec_id), []).append(entry)
+        groups.setdefault((content, file.spec_id), []).append(entry)
     kept = []
     for manifest in current:
         is_merged = manifest.manifest_path in merged or (changes.drops_old_entries and manifest.deleted_files_count != 0)

@@ -7,7 +7,7 @@ A type only moves to the right, and a scale only grows, so repeated widening end
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from decimal import Decimal
 from typing import Any, Final
 
@@ -22,31 +22,41 @@ USUAL_SCALE: Final = 18
 _BIG_INTEGER: Final = pa.decimal128(BIG_DIGITS, 0)
 
 
-def wider_struct(column: pa.DataType, objects: Sequence[dict[str, Any]], *, allows_text: bool) -> pa.DataType:
-    """Widen the existing fields. Without `allows_text`, only numbers widen, and only to other numbers."""
-    return pa.struct(
-        [field.with_type(_wider(field.type, [members.get(field.name) for members in objects], allows_text)) for field in column]
-    )
+def wider_struct(column: pa.DataType, objects: Sequence[dict[str, Any]]) -> pa.DataType:
+    """Widen the existing fields."""
+    return pa.struct([field.with_type(_wider(field.type, [members.get(field.name) for members in objects])) for field in column])
 
 
-def _wider(column: pa.DataType, values: Sequence[Any], allows_text: bool) -> pa.DataType:
+def with_text_numbers(column: pa.DataType, misfit_paths: Collection[str], path: str = "value") -> pa.DataType:
+    """For a column with the types of a schema: replace each number type that has a misfit with text."""
+    if pa.types.is_struct(column):
+        return pa.struct([field.with_type(with_text_numbers(field.type, misfit_paths, f"{path}.{field.name}")) for field in column])
+    if pa.types.is_map(column):
+        return pa.map_(column.key_type, with_text_numbers(column.item_type, misfit_paths, path))
+    if pa.types.is_list(column):
+        return pa.list_(with_text_numbers(column.value_type, misfit_paths, path))
+    return pa.string() if _is_number(column) and path in misfit_paths else column
+
+
+def _is_number(column: pa.DataType) -> bool:
+    return bool(pa.types.is_integer(column) or pa.types.is_floating(column) or pa.types.is_decimal(column))
+
+
+def _wider(column: pa.DataType, values: Sequence[Any]) -> pa.DataType:
     present = [value for value in values if value is not None]
     if pa.types.is_struct(column) or pa.types.is_list(column):
         containers: list[Any] = [value for value in present if isinstance(value, dict if pa.types.is_struct(column) else list)]
-        if allows_text and len(containers) < len(present):
+        if len(containers) < len(present):
             return pa.string()
         if pa.types.is_struct(column):
-            return wider_struct(column, containers, allows_text=allows_text)
-        return pa.list_(_wider(column.value_type, [item for items in containers for item in items], allows_text))
+            return wider_struct(column, containers)
+        return pa.list_(_wider(column.value_type, [item for items in containers for item in items]))
     misfits = _misfits(column, present)
     if not misfits or pa.types.is_string(column):
         return column
     numbers = [value for value in misfits if isinstance(value, int | float) and not isinstance(value, bool)]
-    is_number = pa.types.is_integer(column) or pa.types.is_floating(column) or pa.types.is_decimal(column)
-    wider = _number_type(column, numbers) if is_number and numbers else None
-    if allows_text and (wider is None or _misfits(wider, misfits)):
-        return pa.string()
-    return wider or column
+    wider = _number_type(column, numbers) if _is_number(column) and numbers else None
+    return pa.string() if wider is None or _misfits(wider, misfits) else wider
 
 
 def _misfits(column: pa.DataType, values: Iterable[Any]) -> list[Any]:

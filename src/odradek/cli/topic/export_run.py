@@ -285,7 +285,7 @@ class _Writer:
     def _widen(self, raw: pa.Table, arranged: pa.Table) -> None:
         layout, values = self.layout, self._values
         misfits = layout.misfit_values(arranged) if values is None else values.misfit_values(self._topic, layout, raw, arranged)
-        self.layout = layout.widened(misfits, allows_text=not self._is_resumed, adds_fields=True)
+        self.layout = layout.widened(misfits, self.figures.misfit_paths, adds_fields=True)
         if self.layout == layout:
             return
         if self._is_resumed:
