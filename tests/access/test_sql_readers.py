@@ -63,7 +63,7 @@ def test_readers_fail_after_a_drop_and_recover_when_they_are_created_again(sql, 
     assert failed_queries(sql) == {"COPIED"}
     sql.run("shop", total)
     for name in ("plain", "copied"):
-        with pytest.raises(psycopg.Error, match="it reads TOTAL, which its owner has dropped"):
+        with pytest.raises(psycopg.Error, match="it reads total, which its owner has dropped"):
             read(sql, "bank", name)
     assert "Drop it" in sql.send("bank", copy).text
     sql.run("bank", "SHOW VIEWS; DESCRIBE copied EXTENDED; DESCRIBE plain; SHOW QUERIES EXTENDED;")

@@ -123,16 +123,16 @@ def test_healthy_platform_has_one_line_for_each_part(serve):
 @pytest.mark.parametrize(
     ("listed", "part", "level", "title"),
     [
-        ({"sources": [SOURCE | {"stalenessSeconds": 61}]}, "sources", "failing", "Source SHOP is 1 min 1 s behind its database"),
-        ({"sources": [SOURCE | {"state": "UNKNOWN"}]}, "sources", "unknown", "Source SHOP is in the state UNKNOWN"),
-        ({"views": [VIEW | {"state": "ERROR"}]}, "views", "failing", "View REVENUE has failed"),
-        ({"views": [VIEW | {"fault": "division by zero"}]}, "views", "failing", "View REVENUE has wrong or incomplete rows"),
-        ({"views": [VIEW | {"state": "PAUSED", "fault": "it is paused"}]}, "views", "warning", "View REVENUE is in the state PAUSED"),
-        ({"views": [VIEW | {"stalenessSeconds": 90}]}, "views", "failing", "View REVENUE is 1 min 30 s behind its database"),
+        ({"sources": [SOURCE | {"stalenessSeconds": 61}]}, "sources", "failing", "Source shop is 1 min 1 s behind its database"),
+        ({"sources": [SOURCE | {"state": "UNKNOWN"}]}, "sources", "unknown", "Source shop is in the state UNKNOWN"),
+        ({"views": [VIEW | {"state": "ERROR"}]}, "views", "failing", "View revenue has failed"),
+        ({"views": [VIEW | {"fault": "division by zero"}]}, "views", "failing", "View revenue has wrong or incomplete rows"),
+        ({"views": [VIEW | {"state": "PAUSED", "fault": "it is paused"}]}, "views", "warning", "View revenue is in the state PAUSED"),
+        ({"views": [VIEW | {"stalenessSeconds": 90}]}, "views", "failing", "View revenue is 1 min 30 s behind its database"),
         ({"queries": [{"id": "CSAS_1", "queryType": "PERSISTENT", "state": "ERROR"}]}, "views", "failing", "SQL query CSAS_1 has failed"),
-        ({"sinks": [SINK | {"state": "BLOCKED"}]}, "sinks", "failing", "Sink COPY is in the state BLOCKED"),
-        ({"sinks": [SINK | {"stalenessSeconds": 301}]}, "sinks", "warning", "Sink COPY needs attention"),
-        ({"sinks": [SINK | {"state": "NEW STATE", "problem": "a cause"}]}, "sinks", "warning", "Sink COPY needs attention"),
+        ({"sinks": [SINK | {"state": "BLOCKED"}]}, "sinks", "failing", "Sink copy is in the state BLOCKED"),
+        ({"sinks": [SINK | {"stalenessSeconds": 301}]}, "sinks", "warning", "Sink copy needs attention"),
+        ({"sinks": [SINK | {"state": "NEW STATE", "problem": "a cause"}]}, "sinks", "warning", "Sink copy needs attention"),
     ],
 )
 def test_state_that_the_sql_server_reports_decides_the_level_and_the_exit_code(serve, listed, part, level, title):
@@ -153,7 +153,7 @@ def test_five_hundred_failed_connectors_fit_one_screen_and_hide_no_failed_sink(s
     assert len(shown.splitlines()) < 24
     assert max(map(len, shown.splitlines())) <= 80
     assert "\x1b" not in shown
-    assert "Sink COPY has failed" in shown
+    assert "Sink copy has failed" in shown
     assert shown.endswith("more, which -o yaml lists\n\nThe cluster is degraded: 501 problems\n")
     assert len(verdict()[2]) == 501
 

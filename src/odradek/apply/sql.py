@@ -20,6 +20,7 @@ from odradek.sql.client.connection import Connection
 from odradek.sql.client.remote import Remote
 from odradek.sql.errors import SqlError
 from odradek.sql.language.syntax.formatting import string_literal
+from odradek.sql.language.syntax.sql_names import sql_label
 from odradek.sql.serving.folders.messages import Folder, FolderPlan, Footprint, Step
 
 _PROGRESS_S: Final = 2.0
@@ -63,7 +64,7 @@ def plan_sql(
             set_state = partial(_run, plan, connection, step)
             if step.query_state == "paused":
                 set_state = partial(_pause, plan, connection, step, current_plan)
-            plan.changes.append(Change("update", step.kind, step.name, set_state, [f"state: {step.query_state}"]))
+            plan.changes.append(Change("update", step.kind, _label(step), set_state, [f"state: {step.query_state}"]))
             continue
         details = "\n".join(step.statements).splitlines() if step.action == "update" or step.kind == "query" else []
         details += owner_details(step.previous_owner, step.owner, is_new=step.action == "create")
@@ -75,7 +76,7 @@ def plan_sql(
             Change(
                 step.action,
                 step.kind,
-                step.name,
+                _label(step),
                 partial(_run, plan, connection, step),
                 details,
                 costs,
@@ -93,6 +94,11 @@ def plan_sql(
     return found.footprint
 
 
+def _label(step: Step) -> str:
+    """The id of a query and the name of a connector are case-sensitive."""
+    return step.name if step.kind in ("query", "connector") else sql_label(step.name)
+
+
 def _report_failures(plan: Plan, connection: Connection, found: FolderPlan) -> None:
     for query in connection.execute("SHOW QUERIES").dicts():
         query_id, state = query["ID"], query["STATE"]
@@ -102,7 +108,7 @@ def _report_failures(plan: Plan, connection: Connection, found: FolderPlan) -> N
         if state == "ERROR" or (state == "PAUSED" and not has_stated_state):
             plan.report_failure(f"query {query_id} has the state {state}; see `EXPLAIN {query_id}`")
     if plan.requires_running:
-        plan.failures += [f"{name} has no running query" for name in found.terminated]
+        plan.failures += [f"{sql_label(name)} has no running query" for name in found.terminated]
     if found.sources:
         _report_connector_failures(plan, connection, "source", found.sources)
     if found.sinks:
@@ -111,9 +117,10 @@ def _report_failures(plan: Plan, connection: Connection, found: FolderPlan) -> N
 
 def _report_connector_failures(plan: Plan, connection: Connection, kind: str, names: Sequence[str]) -> None:
     """A source or sink also has a problem while it runs, if it cannot reach its database or copy a table."""
+    labels = set(map(sql_label, names))
     for row in connection.execute(f"SHOW {kind.upper()}S").dicts():
-        name, state = row["NAME"], row["STATE"]
-        if name not in names:
+        name, state = sql_label(row["NAME"]), row["STATE"]
+        if name not in labels:
             continue
         is_working = state in _WORKING_STATES or (state == "STARTING" and not plan.requires_running)
         if not is_working:
@@ -138,7 +145,7 @@ def _run(plan: Plan, connection: Connection, step: Step) -> None:
             stack.callback(connection.execute, f"UNSET {string_literal(name)}")
         if (step.action, step.kind, step.query_state) == ("update", "materialized view", None):
             done = threading.Event()
-            reporter = threading.Thread(target=_report_backfill, args=(connection, step.name, done, plan.progress), daemon=True)
+            reporter = threading.Thread(target=_report_backfill, args=(connection, _label(step), done, plan.progress), daemon=True)
             reporter.start()
             stack.callback(reporter.join, _PROGRESS_S)
             stack.callback(done.set)
@@ -148,7 +155,7 @@ def _run(plan: Plan, connection: Connection, step: Step) -> None:
             statements = ["\n".join(statements)]
         for text in statements:
             for warning in connection.backend.execute(text).warnings:
-                plan.notes.append(f"{step.kind} {step.name}: {warning}")
+                plan.notes.append(f"{step.kind} {_label(step)}: {warning}")
 
 
 def _report_backfill(connection: Connection, view: str, done: threading.Event, progress: Progress) -> None:
@@ -156,6 +163,6 @@ def _report_backfill(connection: Connection, view: str, done: threading.Event, p
         # The statement that waits for the replacement reports any failure.
         with suppress(SqlError):
             for row in connection.execute("SHOW VIEWS").dicts():
-                if row["NAME"] == view and row["STATE"].startswith("REPLACEMENT"):
+                if sql_label(row["NAME"]) == view and row["STATE"].startswith("REPLACEMENT"):
                     progress.show(f"{view}: {row['STATE'].lower()}, {row['BACKFILL_PERCENT']}%")
     progress.clear()

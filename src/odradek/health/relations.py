@@ -4,7 +4,7 @@ The SQL server decides the states and words the problems, and lists only what th
 
     {"name": "COPY", "state": "FAILED", "problem": "The target rejects the password. ..."}
 
-becomes "Sink COPY has failed", with that text and `DESCRIBE SINK`. An entry with any problem is at least a warning, also in a state that
+becomes "Sink copy has failed", with that text and `DESCRIBE SINK`. An entry with any problem is at least a warning, also in a state that
 this module does not know.
 """
 
@@ -38,9 +38,9 @@ async def check_sources(readings: Readings, line: Line) -> None:
         return
     _summarize(line, listed["sources"])
     for source in listed["sources"]:
-        prefix = f"{source['name']}: "
+        prefixes = f"{source['name']}: ", f"{_label(source['name'])}: "
         messages = [warning["message"] for warning in listed.get("warnings", ())]
-        warnings = [message.removeprefix(prefix) for message in messages if message.startswith(prefix)]
+        warnings = [message[len(prefixes[0]) :] for message in messages if message.startswith(prefixes)]
         reason = source["problem"] or " ".join(warnings)
         line.problems += _problems(server, "Source", source, reason, f"DESCRIBE SOURCE {_identifier(source['name'])}", source["connector"])
 
@@ -62,7 +62,7 @@ async def check_views(readings: Readings, line: Line) -> None:
     view_ids = {view["queryId"] for view in views}
     for entry in [] if queries is None else queries[0]["queries"]:
         if entry["id"] not in view_ids and entry["queryType"] == "PERSISTENT" and entry.get("state") == "ERROR":
-            line.problems += _problems(server, "SQL query", {**entry, "name": entry["id"]}, None, f"EXPLAIN {entry['id']}", entry["id"])
+            line.problems += _problems(server, "SQL query", entry, None, f"EXPLAIN {entry['id']}", entry["id"])
 
 
 async def check_sinks(readings: Readings, line: Line) -> None:
@@ -107,12 +107,17 @@ def _problems(server: Server, noun: str, entry: Entry, reason: str | None, state
         predicate = "needs attention"
     else:
         return []
-    title = f"{noun} {entry['name']} {predicate}"
+    title = f"{noun} {entry.get('id') or _label(entry['name'])} {predicate}"
     return [Problem(level, title, shown_text(reason or ""), ("sql", "-e", statement), url_option(SQL, server), subject)]
 
 
 def _age(seconds: float) -> str:
     return age_text(round(seconds * 1_000))
+
+
+def _label(name: str) -> str:
+    """SQL stores a name without quotes in upper case, and shows it in lower case."""
+    return name.lower() if name.isupper() else name
 
 
 def _identifier(name: str) -> str:

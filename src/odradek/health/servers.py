@@ -38,6 +38,8 @@ class ServiceKind(NamedTuple):
 
 REGISTRY: Final = ServiceKind("registry", "The schema registry", ("registry",), ("cluster", "status"))
 CONNECT: Final = ServiceKind("connect", "Connect", ("connect", "run"), ("connect", "list"), "--url")
+# The SQL server gives its own clients the standard dialect, and thus its form of names.
+_OWN_CLIENT_HEADERS: Final = {"x-odradek-catch-up-ms": "0"}
 SQL: Final = ServiceKind("sql", "The SQL server", ("sql", "serve"), ("sql", "-e", "SHOW QUERIES"), "--server")
 CONSOLE: Final = ServiceKind("console", "The console", ("console",), ("cluster", "status"))
 REST: Final = ServiceKind("rest", "The REST proxy", ("rest",), ("cluster", "status"))
@@ -72,6 +74,7 @@ class Server:
         if body is not None:
             method, content = "POST", json.dumps(body).encode()
             headers["Content-Type"] = "application/json"
+            headers |= _OWN_CLIENT_HEADERS
         client = HttpClient(parts.hostname or "", parts.port, is_tls=parts.scheme == "https", timeout_s=timeout_s, tls=self.tls)
         return await in_daemon_thread(lambda: client.request(method, parts.path.rstrip("/") + target, content, headers))
 

@@ -7,6 +7,7 @@ from typing import Any, Final, TypeAlias
 
 from odradek.base.units import duration_text
 from odradek.sql.json_values import type_text
+from odradek.sql.language.syntax.sql_names import sql_label
 from odradek.sql.language.types.schema import Column
 from odradek.sql.language.types.sql_types import STRING
 from odradek.sql.results import Answer
@@ -18,6 +19,14 @@ _Table: TypeAlias = tuple[str, Iterable[Sequence[object]]]
 _PLAIN_COLUMN_COUNTS: Final = {"views": 5, "database_sources": 7, "database_source": 5, "sinks": 6}
 # A plain listing also has this column. It follows the released ones, so that they keep their positions in both forms.
 _PLAIN_LAST_COLUMN: Final = "LAST_CHECK"
+# The standard dialect adds this key. The JSON has the stored names in both dialects, but its table shows them as the dialect does.
+DIALECT_KEY: Final = "dialect"
+# The kinds of JSON that describe SQL's own objects, and their keys that hold names.
+_KINDS_WITH_NAMES: Final = frozenset(
+    {"streams", "tables", "views", "database_sources", "database_source", "sinks", "sink", "plain_view", "indexes", "queries"}
+    | {"sourceDescription", "source_descriptions", "queryDescription", "query_descriptions"}
+)
+_NAME_KEYS: Final = frozenset({"name", "view", "columns", "relation", "sources", "sinks", "plainViews", "sourceConstraints", "timestamp"})
 
 
 def answer_of(tag: str, entity: Entity | None) -> Answer:
@@ -26,13 +35,28 @@ def answer_of(tag: str, entity: Entity | None) -> Answer:
     kind, warnings = entity["@type"], [one["message"] for one in entity.get("warnings", ())]
     if kind not in _TABLES:
         return Answer(tag=tag, entity=entity, message=_message(entity), warnings=warnings)
-    names, rows = _TABLES[kind](entity)
+    names, rows = _TABLES[kind](with_shown_names(entity))
     columns = tuple(Column(name, STRING) for name in names.split())
     count = len(columns) if entity.get("extended") else _PLAIN_COLUMN_COUNTS.get(kind, len(columns))
     positions = [position for position, column in enumerate(columns) if position < count or column.name == _PLAIN_LAST_COLUMN]
     columns = tuple(columns[position] for position in positions)
     texts = [tuple(_text(row[position]) for position in positions if position < len(row)) for row in rows]
     return Answer(tag=tag, entity=entity, columns=columns, rows=texts, warnings=warnings)
+
+
+def with_shown_names(entity: Entity) -> Entity:
+    """Return the JSON with the names of its dialect, for display."""
+    if DIALECT_KEY not in entity or entity["@type"] not in _KINDS_WITH_NAMES:
+        return entity
+    return {key: _shown(value, is_name=key in _NAME_KEYS) for key, value in entity.items()}
+
+
+def _shown(value: Any, *, is_name: bool) -> Any:
+    if isinstance(value, dict):
+        return {key: _shown(member, is_name=key in _NAME_KEYS) for key, member in value.items()}
+    if isinstance(value, list):
+        return [_shown(item, is_name=is_name) for item in value]
+    return sql_label(value) if is_name and isinstance(value, str) else value
 
 
 def _text(value: object) -> str | None:

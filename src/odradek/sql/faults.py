@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 from odradek.sql.errors import SqlError
 
 ALLOW_INCOMPLETE_SETTING: Final = "ksql.query.allow.incomplete"
+ALLOW_MIXED_COMMITS_SETTING: Final = "ksql.query.allow.mixed.commits"
 ALLOW_SHRINK_SETTING: Final = "ksql.table.allow.shrink"
 # PostgreSQL's SQLSTATE for a materialized view that is not populated: object_not_in_prerequisite_state.
 INCOMPLETE: Final = "55000"
@@ -19,6 +20,13 @@ class Finding(NamedTuple):
 
     text: str
     sqlstate: str | None = None
+
+
+def mixed_commits(text: str, *, is_allowed: bool) -> Finding:
+    """The result can have one change of a database transaction without another."""
+    if is_allowed:
+        return Finding(text)
+    return Finding(f"{text} To accept only this, run: SET '{ALLOW_MIXED_COMMITS_SETTING}' = 'true';", INCOMPLETE)
 
 
 class IncompleteResult(SqlError):

@@ -5,13 +5,16 @@ from __future__ import annotations
 import re
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, Final, Protocol, Self, final
+from typing import TYPE_CHECKING, Any, Final, Protocol, Self, final
 
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import Finding, reject_faults
 from odradek.sql.language.dialect import KSQLDB
 from odradek.sql.language.types.schema import Column
 from odradek.sql.language.types.sql_types import Row
+
+if TYPE_CHECKING:
+    from odradek.sql.language.catalog.shown_names import ShownNames
 
 # Odradek's library lists in this header what it accepts from /query, in addition to what earlier releases do.
 FEATURES_HEADER: Final = "x-odradek-features"
@@ -79,6 +82,8 @@ class Rows:
         self.accepts_tables = False
         # Raises SqlError once the user may no longer read the result.
         self.authorize: Callable[[], None] = lambda: None
+        # Only in the standard dialect. It applies to the errors, and to the warnings that are taken.
+        self.shown_names: ShownNames | None = None
         # Whether a fault is an error.
         self.rejects_faults = False
         # Reports the findings about the sources. It runs after the last batch, and after each one of a push query.
@@ -115,9 +120,14 @@ class Rows:
         find, self.find_columns = self.find_columns, None
         try:
             self.columns = self.columns if find is None else tuple(await find())
-        except BaseException:
-            await self.close()
+        except BaseException as error:
+            await self._close_after(error)
             raise
+
+    async def _close_after(self, error: BaseException) -> None:
+        if self.shown_names is not None and isinstance(error, SqlError):
+            self.shown_names.in_error(error)
+        await self.close()
 
     @property
     def shown_columns(self) -> tuple[Column, ...]:
@@ -137,7 +147,7 @@ class Rows:
     def take_warnings(self) -> list[str]:
         """Return the warnings that were added since the last call."""
         new, self._taken_warnings = self.warnings[self._taken_warnings :], len(self.warnings)
-        return new
+        return new if self.shown_names is None else list(map(self.shown_names.in_text, new))
 
     def __aiter__(self) -> Self:
         return self
@@ -159,8 +169,8 @@ class Rows:
                 raise self._error or (StopAsyncIteration if isinstance(error, _Stopped) else error) from error.__cause__
             finally:
                 self._is_reading = False
-        except BaseException:
-            await self.close()
+        except BaseException as error:
+            await self._close_after(error)
             raise
 
     def check(self) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from typing import Final
 
 import pyarrow as pa
@@ -28,6 +29,11 @@ def has_rounded_numbers(documents: pa.Array) -> bool:
     # Most long numbers are the shortest text of a double, which Arrow prints again.
     others = texts.filter(pc.not_equal(texts, texts.cast(pa.float64()).cast(pa.string())))
     return any(type(double_or_long(text)) is LongNumber for text in others.to_pylist())
+
+
+def may_have_rounded(values: pa.Array, columns: Iterable[pa.Array]) -> bool:
+    """Whether a double in these columns may differ from its text in the JSON `values`."""
+    return has_rounded_numbers(values) or not all(map(has_only_exact_doubles, columns))
 
 
 def has_only_exact_doubles(column: pa.Array) -> bool:

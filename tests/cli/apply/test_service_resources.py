@@ -189,16 +189,16 @@ def test_commands_keep_the_state_of_services(platform, tmp_path):
     platform.apply(write(tmp_path, {"a.sql": sql}))
     assert platform.run("topic", "create", "mm2-copied-offsets.east.internal").code == 0
     uses = platform.get("sql", "/v1/usage")["uses"]
-    (group,) = [use["name"] for use in uses if use["resource"] == "GROUP" and use["user"] == "materialized view KEPT"]
+    (group,) = [use["name"] for use in uses if use["resource"] == "GROUP" and use["user"] == "materialized view kept"]
     rejected = {
         "topic delete connect-offsets": "holds the state of Kafka Connect",
         "topic truncate _schemas": "holds the state of the schema registry",
-        "topic grow kept-out 2": "holds the rows of materialized view KEPT",
+        "topic grow kept-out 2": "holds the rows of materialized view kept",
         "topic alter kept-out --unset cleanup.policy": "needs cleanup.policy=compact",
         "config alter topic connect-status --set cleanup.policy=delete": "needs cleanup.policy=compact",
-        f"group delete {group}": "holds the state of materialized view KEPT",
-        f"group reset-offsets {group} --all-topics --to-earliest": "holds the state of materialized view KEPT",
-        f"group delete-offsets {group} --topic kept-in": "holds the state of materialized view KEPT",
+        f"group delete {group}": "holds the state of materialized view kept",
+        f"group reset-offsets {group} --all-topics --to-earliest": "holds the state of materialized view kept",
+        f"group delete-offsets {group} --topic kept-in": "holds the state of materialized view kept",
         "topic delete mm2-copied-offsets.east.internal": "appears to hold the state of a mirror",
     }
     for words, reason in rejected.items():
@@ -218,13 +218,13 @@ def test_commands_keep_the_state_of_services(platform, tmp_path):
         f"kafka-consumer-groups --reset-offsets --group {group} --all-topics --to-earliest --execute",
     ):
         result = script(platform, words)
-        assert (result.code, "of materialized view KEPT" in result.out + result.err) == (1, True), result
+        assert (result.code, "of materialized view kept" in result.out + result.err) == (1, True), result
     assert script(platform, "kafka-configs --alter --topic kept-out --add-config cleanup.policy=compact").code == 0
     offsets.write_text(offsets.read_text().replace("kept-out", "kept-in"))
     truncation = f"kafka-delete-records --offset-json-file {offsets}"
-    assert "holds the input of materialized view KEPT" in script(platform, truncation).err
+    assert "holds the input of materialized view kept" in script(platform, truncation).err
     assert "views and queries are not protected" in script(platform, truncation, tmp_path / "no-context").err
-    assert "holds the input of materialized view KEPT" in platform.run("topic", "delete", "kept-in", "--dry-run").err
+    assert "holds the input of materialized view kept" in platform.run("topic", "delete", "kept-in", "--dry-run").err
     assert platform.run("topic", "grow", "kept-out", "2", "--force", "--dry-run").code == 0
     assert platform.run("topic", "delete", "mm2-copied-offsets.east.internal", "--force", "--yes").code == 0
     platform.apply(

@@ -40,7 +40,7 @@ class Site:
         self.prefix, self.connection = prefix, connection
 
     def general(self, text):
-        return text.replace(self.prefix, "@")
+        return text.replace(self.prefix, "@").replace(self.prefix.lower(), "@")
 
     def run(self, text):
         return self.connection.execute(text.replace("@", self.prefix))
@@ -108,22 +108,22 @@ def site(new_site):
 
 def test_a_server_creates_replaces_and_prunes_in_dependency_order(new_site):
     site, index = new_site(has_server=True), "CREATE INDEX ON @totals (total);"
-    assert site.apply({"a.sql": index + TOTALS, "b.sql": EVENTS}) == ["create @EVENTS", "create @TOTALS", "create @TOTALS_TOTAL_IDX"]
+    assert site.apply({"a.sql": index + TOTALS, "b.sql": EVENTS}) == ["create @events", "create @totals", "create @totals_total_idx"]
     assert site.apply(EVENTS + index + TOTALS.lower().replace("create", "create -- it\n or replace")) == []
     assert site.apply(site.export(), prefixes=[""]) == []
     site.run(ROWS)
 
     changed = EVENTS + TOTALS.replace("SUM(n) AS total", "MAX(n) AS largest")
     assert site.general(site.plan(changed).changes[1].costs[0]) == "backfills from up to 3 records of @in"
-    assert site.apply(changed) == ["delete @TOTALS_TOTAL_IDX", "update @TOTALS"]
+    assert site.apply(changed) == ["delete @totals_total_idx", "update @totals"]
     assert sorted(site.run("SELECT * FROM @totals")) == [("a", 2), ("b", 5)]
     assert site.footprint.owns(f"{site.prefix}TOTALS")
-    assert site.footprint.readers[f"{site.prefix}in"] == [f"{site.prefix}EVENTS", f"{site.prefix}TOTALS"]
+    assert site.footprint.readers[f"{site.prefix}in"] == [f"{site.prefix.lower()}events", f"{site.prefix.lower()}totals"]
 
     assert site.apply("", prune=False) == site.apply("", prefixes=["other"]) == []
     assert len(site.plan("", prune=False).notes) == 2
     assert [one.loses_records for one in site.plan("").changes] == [True, False]
-    assert site.apply("", prefixes=[""]) == ["delete @TOTALS", "delete @EVENTS"]
+    assert site.apply("", prefixes=[""]) == ["delete @totals", "delete @events"]
 
 
 def test_invalid_folders_are_rejected_with_file_and_line(site):
@@ -132,7 +132,7 @@ def test_invalid_folders_are_rejected_with_file_and_line(site):
         "DROP STREAM @events;": "a.sql:2: A folder cannot have",
         "CREATE VIEW v AS\nSELEC 1;": "a.sql:3: ",
         "SET 'ksql.dialekt' = 'standard';": "a.sql:2: .*ksql.dialect",
-        EVENTS: "a.sql:2: @EVENTS is already defined at a.sql:1",
+        EVENTS: "a.sql:2: @events is already defined at a.sql:1",
         "CREATE VIEW v AS SELECT * FROM w;\nCREATE VIEW w AS SELECT * FROM v;": r"read each other: .*W \(a.sql:3\)",
         "CREATE TYPE t AS ARRAY<t>;": "a.sql:2: Cannot resolve unknown type",
         TOTALS.replace("SUM(n)", "\nSUM(m)") + "CREATE INDEX ON @totals (total);": r"^a.sql:3: .*\bM\b.*$",
@@ -151,7 +151,7 @@ def test_settings_apply_to_the_rest_of_their_file(site):
     site.apply(files)
 
     assert ["standard" in text for _, text in sorted(site.export().items())] == [True, False, False, False, False]
-    assert site.apply(files | {"b.sql": f"SET 'ksql.arithmetic' = 'ksqldb'; {EVENTS}{TOTALS}"}) == ["update @TOTALS"]
+    assert site.apply(files | {"b.sql": f"SET 'ksql.arithmetic' = 'ksqldb'; {EVENTS}{TOTALS}"}) == ["update @totals"]
 
 
 def test_changes_that_need_a_new_object_are_rejected(site):
@@ -161,7 +161,7 @@ def test_changes_that_need_a_new_object_are_rejected(site):
     assert "would keep its current KAFKA_TOPIC" in site.problems(EVENTS + TOTALS)
     assert "cannot change its kind" in site.problems(EVENTS + own_topic.replace("MATERIALIZED VIEW", "TABLE"))
     assert "give it a new name" in site.problems(EVENTS.replace("INT", "DOUBLE") + own_topic)
-    assert "@EVENTS is not in the folder, but cannot be pruned" in site.problems(own_topic)
+    assert "@events is not in the folder, but cannot be pruned" in site.problems(own_topic)
     assert "still declares that topic" in site.problems(EVENTS, topics={f"{site.prefix}own": 1})
 
 
@@ -172,7 +172,7 @@ def test_an_interrupted_replacement_is_finished_or_cancelled(site):
     for wanted, total in ((TOTALS, 3), (doubled, 6)):
         # An embedded engine runs the replacement only on demand.
         site.run(doubled.replace("CREATE", "CREATE OR REPLACE"))
-        assert site.apply(EVENTS + wanted) == ["update @TOTALS"]
+        assert site.apply(EVENTS + wanted) == ["update @totals"]
         assert site.run("SELECT total FROM @totals WHERE k = 'a'").fetchall() == [(total,)]
 
 
@@ -184,7 +184,7 @@ def test_a_new_column_reaches_the_queries_with_a_star_after_an_interruption(site
     for change in site.plan(folder).changes[:2]:
         change.run()
 
-    assert site.apply(folder) == ["update @COPY", "update @ALL"]
+    assert site.apply(folder) == ["update @copy", "update @all"]
     assert site.run("SELECT * FROM @all").names == ["ID", "N", "M"]
 
 
@@ -254,7 +254,7 @@ def test_an_export_notes_a_view_whose_columns_were_sampled(site):
     site.run(EVENTS + ROWS + TOTALS + "CREATE VIEW @direct AS SELECT n FROM `@in`")
 
     (note,) = site.connection.backend.export_folder().notes
-    assert site.general(note).startswith("view @DIRECT infers its columns")
+    assert site.general(note).startswith("view @direct infers its columns")
 
 
 def test_a_changed_insert_never_runs_in_addition_to_its_predecessor(site):
@@ -335,7 +335,7 @@ def test_existing_definitions_keep_their_dialect_and_encoding(new_site):
     assert site.apply(folder) == []
 
     edited = folder.replace("0.5", "0.9") + halves.replace("@halves", "@rounded")
-    assert site.apply(edited) == ["update @HALVES", "create @ROUNDED"]
+    assert site.apply(edited) == ["update @halves", "create @rounded"]
     assert sorted(site.run("SELECT * FROM @halves")) == [("a", 2), ("b", 4)]
     assert sorted(site.run("SELECT * FROM @rounded")) == [("a", 2), ("b", 3)]
     # Only the standard dialect can parse this.

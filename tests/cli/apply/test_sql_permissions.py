@@ -24,11 +24,11 @@ def sites(tmp_path):
 def test_denials_are_found_before_the_first_change(sites):
     admin, shop, reader = sites
     assert "needs Write on that topic" in shop.problems(ORDERS + VIEW)
-    assert shop.apply(ORDERS) == ["create ORDERS"]
-    assert admin.apply(ORDERS + VIEW) == ["create HIDDEN"]
+    assert shop.apply(ORDERS) == ["create orders"]
+    assert admin.apply(ORDERS + VIEW) == ["create hidden"]
 
     assert shop.apply(ORDERS, prefixes=[""]) == reader.apply(ORDERS) == []
-    assert shop.footprint.readers == {"shop-orders": ["another user's definition", "ORDERS"]}
+    assert shop.footprint.readers == {"shop-orders": ["another user's definition", "orders"]}
     assert list(shop.export()) == ["sql/orders.sql"]
     assert [change.costs for change in shop.plan("", prefixes=[""]).changes] == [
         ["breaks the views or queries of other users that read it"]

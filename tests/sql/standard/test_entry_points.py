@@ -119,6 +119,44 @@ def test_record_that_does_not_fit_is_not_omitted_from_a_sum(kafka, clients):
         assert run("SELECT sum(amount)::int AS total FROM amounts") in (None, ([(5200,)], [])), name
 
 
+@pytest.mark.parametrize(
+    ("statement", "expected"),
+    [
+        ("SELECT * FROM paymens", "paymens does not exist"),
+        ("SELECT amont FROM payments", "Did you mean amount?"),
+        ("CREATE MATERIALIZED VIEW payments AS SELECT id FROM payments", "payments"),
+        ("REFRESH MATERIALIZED VIEW payments", "payments is a"),
+        ("INSERT INTO payments (id, nosuch) VALUES (1, 2)", "nosuch"),
+        ("SELECT id, note FROM payments GROUP BY id", "note"),
+    ],
+)
+def test_error_keeps_the_case_of_names(server, payments, capfd, statement, expected):
+    errors = []
+    with connect(server, "analytics") as port, odradek.sql.connect(server.url) as library:
+        for execute in (port.execute, lambda text: list(library.execute(text))):
+            with pytest.raises((psycopg.Error, odradek.sql.SqlError)) as raised:
+                execute(statement)
+            errors.append(str(raised.value))
+    assert main(["sql", "--server", server.url, "-e", statement]) != 0
+
+    for error in (*errors, capfd.readouterr().err):
+        assert expected in error
+        assert not re.search("PAYMEN|AMO|NOSUCH|NOTE", error)
+
+
+def test_listings_keep_the_case_of_names_except_for_clients_of_ksqldb(server, payments):
+    with connect(server, "analytics") as port, odradek.sql.connect(server.url) as library:
+        assert library.execute('CREATE MATERIALIZED VIEW listed AS SELECT id, rate AS "netRate" FROM payments').message.count("listed") == 1
+        for execute in (port.execute, library.execute):
+            assert [row[:2] for row in execute("SHOW VIEWS") if row[0].lower() == "listed"] == [("listed", "LISTED")]
+            assert [row[0] for row in execute("DESCRIBE listed")] == ["id", "netRate"]
+    (listed,) = httpx.post(f"{server.url}/ksql", json={"ksql": "SHOW TABLES;"}, timeout=60).json()
+    failed = httpx.post(f"{server.url}/ksql", json={"ksql": "DESCRIBE paymens;"}, timeout=60).json()
+
+    assert "LISTED" in [table["name"] for table in listed["tables"]]
+    assert "PAYMENS" in failed["message"]
+
+
 def test_generated_queries(server, clients, oracle):
     generator, outcomes = Generator(oracle, random.Random(random_seed())), Counter()
     columns = ", ".join(f"{name} {kind}" for name, kind in COLUMNS.items())

@@ -278,18 +278,17 @@ def test_pg_typeof_reports_the_error_of_its_argument(session, oracle, argument):
     assert errors[0] == errors[1]
 
 
-@pytest.mark.parametrize("argument", ["NULL", "(SELECT NULL)", "coalesce(NULL, NULL)", "CASE WHEN id = 1 THEN NULL END", "NULL::int"])
+@pytest.mark.parametrize("argument", ["NULL", "coalesce(NULL, NULL)", "CASE WHEN id = 1 THEN NULL END", "NULL::int"])
 def test_pg_typeof_names_the_type_of_a_null(session, oracle, argument):
     query = f"SELECT pg_typeof({argument})::text FROM sales"
 
     assert answer(session, query) == answer(oracle, query)
 
 
-@pytest.mark.parametrize("argument", ["small", "label", "-(1::smallint)", "'{1}'::smallint[]", "(SELECT 1::smallint)"])
-def test_pg_typeof_warns_if_the_type_may_be_narrower(session, argument):
-    (notice,) = notices_of(session, f"SELECT pg_typeof({argument}) FROM (SELECT 1::smallint AS small, 'a'::varchar AS label) q")
-
-    assert "smallint" in notice
+@pytest.mark.parametrize("argument", ["small", "label", "-(1::smallint)", "'{1}'::smallint[]", "(SELECT 1::smallint)", "(SELECT NULL)"])
+def test_pg_typeof_fails_if_the_type_may_be_narrower(session, argument):
+    with pytest.raises(psycopg.errors.FeatureNotSupported, match="smallint"):
+        session.execute(f"SELECT pg_typeof({argument}) FROM (SELECT 1::smallint AS small, 'a'::varchar AS label) q")
 
 
 @pytest.mark.parametrize("call", ["unnest(ARRAY[1], ARRAY[2])", "jsonb_each('{}')", "jsonb_to_recordset('[]')"])

@@ -131,7 +131,7 @@ def test_dbt_cannot_rebuild_a_view_whose_input_was_deleted(kafka, connection):
         "ALTER MATERIALIZED VIEW totals__dbt_tmp RENAME TO totals; DROP MATERIALIZED VIEW totals__dbt_backup CASCADE; COMMIT"
     )
     for script in ("DROP VIEW staged CASCADE", full_refresh):
-        with pytest.raises(psycopg.Error, match="would lose results of the materialized view TOTALS: the topic clicks no longer has 1"):
+        with pytest.raises(psycopg.Error, match="would lose results of the materialized view totals: the topic clicks no longer has 1"):
             connection.execute(script)
         connection.execute("ROLLBACK")
         assert outcome(connection, "SELECT * FROM totals") == [(3,)]
@@ -186,7 +186,7 @@ def test_materialized_view_follows_its_table_through_renames(connection):
     assert outcome(connection, "SELECT * FROM daily_plain") == [(1, 5)]
 
     connection.execute("DROP TABLE daily")
-    with pytest.raises(psycopg.Error, match="SUMS_BY_SHOP"):
+    with pytest.raises(psycopg.Error, match="sums_by_shop"):
         connection.execute("DROP TABLE former_daily")
     connection.execute("CREATE OR REPLACE MATERIALIZED VIEW sums_by_shop AS SELECT shop, 2 * sum(n) AS n FROM former_daily GROUP BY 1")
     connection.execute("ALTER TABLE former_daily RENAME TO daily")

@@ -20,6 +20,7 @@ from odradek.console.flow.model import DLQ, EXPRESSION_ERROR, LATE_RECORDS, PROC
 from odradek.console.view.formats import counted
 from odradek.health.connectors import connector_condition
 from odradek.health.verdict import Level
+from odradek.sql.language.syntax.sql_names import sql_label
 
 CONCURRENT_REQUESTS_MAX: Final = 8
 ERROR_CHARACTERS_MAX: Final = 300
@@ -99,7 +100,9 @@ def _query(query: Mapping[str, Any], topics: Mapping[str, str]) -> Step:
     )
     if view := query.get("view"):
         state = f"BACKFILL {view['backfillPercent']}%" if view["state"] == "BACKFILLING" else step.state
-        step = replace(step, state=state, inputs=frozenset(view["sourceTopics"]), label=view["name"], kind_label="Materialized view")
+        step = replace(
+            step, state=state, inputs=frozenset(view["sourceTopics"]), label=sql_label(view["name"]), kind_label="Materialized view"
+        )
     if "ERROR" in states:
         errors = ["The log of its server has the error.", *(one["errorMessage"] for one in query.get("queryErrors", ()))]
         step = replace(step, state="ERROR", failure=redacted_text(errors[-1])[:ERROR_CHARACTERS_MAX])

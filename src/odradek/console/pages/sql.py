@@ -17,7 +17,7 @@ from starlette.responses import Response
 
 from odradek.config.redaction import redacted_text
 from odradek.console.cluster.services import Service
-from odradek.console.cluster.sql_responses import QUERY_HEADERS, parse_columns, parse_message, response_lines
+from odradek.console.cluster.sql_responses import OWN_CLIENT_HEADERS, QUERY_HEADERS, parse_columns, parse_message, response_lines
 from odradek.console.errors import Failure
 from odradek.console.http.page import Change, Page, Routes, command_line
 from odradek.console.http.streaming import Event
@@ -27,6 +27,7 @@ from odradek.console.pages.sql_secrets import check_sources, connector_secrets
 from odradek.console.pages.sql_sharing import is_shareable, shared_parameters, without_comments
 from odradek.console.redaction import hiding, redacted_json
 from odradek.console.view.formats import counted
+from odradek.sql.answers import DIALECT_KEY, with_shown_names
 from odradek.sql.language.dialect import DIALECT_SETTING, TIME_ZONE_SETTING, Dialect
 from odradek.sql.language.syntax import statements as syntax
 from odradek.sql.language.syntax.parser import parse
@@ -91,7 +92,9 @@ def cancel_query(page: Page) -> Change:
 @routes.get("/sql/query")
 async def query_page(page: Page) -> Response:
     query_id = page.query.required("id")
-    (found,) = await sql_server(page).call("POST", "ksql", body={"ksql": "SHOW QUERIES EXTENDED;"}, is_quick=True)
+    (found,) = await sql_server(page).call(
+        "POST", "ksql", body={"ksql": "SHOW QUERIES EXTENDED;"}, headers=OWN_CLIENT_HEADERS, is_quick=True
+    )
     query = next((one for one in found["queryDescriptions"] if one["id"] == query_id), None)
     if query is None:
         raise Failure(f"The query {query_id} does not exist", "It may have been terminated.", status=404)
@@ -191,7 +194,8 @@ async def _events(page: Page) -> AsyncGenerator[Event]:
 
 def _table(entity: dict[str, Any], secrets: Sequence[str]) -> tuple[list[str], Any]:
     """The columns and rows of a response that is one list of objects, or else no columns and the response as JSON."""
-    shown: Any = redacted_json({name: one for name, one in entity.items() if name not in ("@type", "statementText", "warnings")}, secrets)
+    omitted = ("@type", "statementText", "warnings", DIALECT_KEY)
+    shown: Any = redacted_json({name: one for name, one in with_shown_names(entity).items() if name not in omitted}, secrets)
     rows = next(iter(shown.values()), None)
     if len(shown) == 1 and isinstance(rows, list) and rows and all(isinstance(row, dict) for row in rows):
         return list(dict.fromkeys(name for row in rows for name in row)), rows[:ROWS_MAX]

@@ -12,6 +12,7 @@ from starlette.responses import Response
 from odradek.base.errors import SettingError
 from odradek.changes.database_url import DatabaseUrl, parse_url
 from odradek.changes.source_config import SourceScope
+from odradek.console.cluster.sql_responses import OWN_CLIENT_HEADERS
 from odradek.console.errors import Failure
 from odradek.console.http.page import Change, Page, Routes, command_line, option
 from odradek.console.pages.sql import sql_server, unconfigured
@@ -49,7 +50,7 @@ async def sources_and_views(page: Page) -> Response:
 
 async def _listed(page: Page, what: str) -> list[dict[str, Any]] | None:
     """None if the server lacks the statement, as ksqlDB and earlier releases do."""
-    found = await sql_server(page).call("POST", "ksql", body={"ksql": f"SHOW {what.upper()};"}, accepted=(400,))
+    found = await sql_server(page).call("POST", "ksql", body={"ksql": f"SHOW {what.upper()};"}, headers=OWN_CLIENT_HEADERS, accepted=(400,))
     if not isinstance(found, list):
         return None
     entries: list[dict[str, Any]] = found[0][what]
@@ -59,7 +60,7 @@ async def _listed(page: Page, what: str) -> list[dict[str, Any]] | None:
 @routes.get("/sql/source")
 async def source_page(page: Page) -> Response:
     statement = describe_source(page.query.required("name"))
-    (found,) = await sql_server(page).call("POST", "ksql", body={"ksql": statement})
+    (found,) = await sql_server(page).call("POST", "ksql", body={"ksql": statement}, headers=OWN_CLIENT_HEADERS)
     source = found["source"]
     return page.render("sql/source.html", source=source, tables=page.sliced(source["tables"]), warnings=found.get("warnings", ()))
 
@@ -67,7 +68,7 @@ async def source_page(page: Page) -> Response:
 @routes.get("/sql/sink")
 async def sink_page(page: Page) -> Response:
     statement = f"DESCRIBE SINK {backquoted(page.query.required('name').upper())};"
-    (found,) = await sql_server(page).call("POST", "ksql", body={"ksql": statement})
+    (found,) = await sql_server(page).call("POST", "ksql", body={"ksql": statement}, headers=OWN_CLIENT_HEADERS)
     sink = found["sink"]
     connect_url = None if page.cluster.connect is None else page.access.service("Connect", page.cluster.connect).url
     compare_command = command_line("sink", "compare", sink["connector"], *option("--url", connect_url))

@@ -85,12 +85,13 @@ class Embedded:
                 self._run(outcome.close())
 
         self._open.add(outcome)
-        batches = self._batches(outcome)
+        warnings = outcome.take_warnings()
+        batches = self._batches(outcome, warnings)
         return Result(
             outcome.shown_columns,
             batches,
             close=close,
-            warnings=outcome.warnings,
+            warnings=warnings,
             is_push=outcome.is_push,
             is_text=outcome.is_text,
             use_arrow=outcome.use_arrow,
@@ -108,10 +109,13 @@ class Embedded:
             await self._engine.services.commands.catch_up()
         return await self._session.execute(self._session.parse(text))
 
-    def _batches(self, rows: Rows) -> Iterator[list[Row]]:
+    def _batches(self, rows: Rows, warnings: list[str]) -> Iterator[list[Row]]:
         async def next_batch() -> list[Row] | None:
-            with as_sql_errors():
-                return await anext(rows, None)
+            try:
+                with as_sql_errors():
+                    return await anext(rows, None)
+            finally:
+                warnings.extend(rows.take_warnings())
 
         while rows in self._open and (batch := self._run(next_batch())) is not None:
             yield batch

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 from odradek.base.utf8 import read_utf8
 from odradek.sql.errors import SqlError
+from odradek.sql.language.catalog.shown_names import ShownNames
 from odradek.sql.language.dialect import DIALECT_SETTING, Dialect
 from odradek.sql.language.functions.registry import Functions
 from odradek.sql.language.syntax.parser import StatementText, split_statements
@@ -104,6 +105,8 @@ def run_test(test: ScriptTest, text: str, engine: MemoryEngine, folder: Path) ->
             is_expected = test.expects_error and index >= test.expected_from
             if is_expected and _matches(error, test.expected_message):
                 return Outcome(test.name)
+            if isinstance(error, SqlError) and engine.functions.dialect.is_standard:
+                ShownNames(lambda: engine.catalog, (), piece.text).in_error(error)
             failure = error.render(text) if isinstance(error, SqlError) else str(error)
             if is_expected:
                 failure = f'Expected an error with the message "{test.expected_message}", but got: {failure}'

@@ -113,6 +113,8 @@ class WorkerStatus:
     tasks: Sequence[TaskStatus]
     assignment: TaskAssignment
     warnings: Collection[str] = ()
+    # The warnings about lost, repeated or misplaced records and state. The others are about the design of the application.
+    faults: Collection[str] = ()
 
 
 def distinct_warnings(workers: Iterable[WorkerStatus]) -> list[str]:

@@ -441,6 +441,10 @@ class TaskSet:
             }
         return found
 
+    def faults(self) -> set[str]:
+        """See `WorkerStatus.faults`."""
+        return {*self._warnings, *self._partitioner_check.warnings}
+
     def warnings(self) -> set[str]:
         """The likely causes of wrong results that were found in the input and in the running tasks."""
         return {

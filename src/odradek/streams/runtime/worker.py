@@ -547,6 +547,7 @@ class Worker:
             counters=copy(self.counters),
             tasks=tasks,
             assignment=self.assignment,
+            faults=self._tasks.faults() if self.has_started else (),
             warnings=self._tasks.warnings() | self._global_warnings if self.has_started else (),
         )
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 from odradek.sql.engines.streaming.environment import Environment
 from odradek.sql.engines.views.doubts import DOUBT
 from odradek.sql.engines.views.planning import plan_view
-from odradek.sql.engines.views.problems import total_counts, warnings_of
+from odradek.sql.engines.views.problems import faults_of, total_counts, warnings_of
 from odradek.sql.engines.views.sources import declared
 from odradek.sql.engines.views.stored_plan import dump_plan, load_plan
 from odradek.sql.engines.views.topology import build_view
@@ -129,7 +129,12 @@ class RunningView:
             counts[step_id.partition("-")[0]] += count
         return counts
 
-    def warnings(self):
+    def _counts(self):
         self.rows()
-        found = warnings_of(total_counts(encode_offset_metadata(-1, task.context.offset_metadata) for task in self.tasks.values()))
-        return [one.partition(". ")[0] for one in found]
+        return total_counts(encode_offset_metadata(-1, task.context.offset_metadata) for task in self.tasks.values())
+
+    def warnings(self):
+        return [one.partition(". ")[0] for one in warnings_of(self._counts())]
+
+    def faults(self):
+        return [fault.text.partition(". ")[0] for fault in faults_of(self._counts())]

@@ -47,7 +47,7 @@ def test_update_of_one_time_zone(bucket, source, zone, warns, monkeypatch):
     monkeypatch.setattr(time_zones, "_database_version", lambda: "next")
     view.restart(REPARTITION, 0)
 
-    assert ["time zone rules have changed" in one for one in view.warnings()] == [True] * warns
+    assert ["time zone rules have changed" in fault for fault in view.faults()] == [True] * warns
 
 
 @pytest.mark.parametrize(

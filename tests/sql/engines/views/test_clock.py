@@ -61,12 +61,12 @@ def test_expiry_after_a_stop_is_spread_over_commits(monkeypatch):
     assert (view.rows(), view.largest_commit < 70) == ([(0,)], True)
 
 
-def test_time_stays_with_a_warning_when_the_clock_steps_back():
+def test_time_stays_with_a_fault_when_the_clock_steps_back():
     view = RunningView(f"SELECT id FROM s WHERE {RECENT}", partitions=1).at(NOW_MS + 20 * MINUTE_MS)
     view.now_ms = NOW_MS
     view.restart(REPARTITION, 0)
     view.send("s", 1, {}, time=NOW_MS)
-    assert (view.rows(), view.warnings()) == ([], ["Tasks whose NOW() is ahead of the server's clock, which has stepped back: 1"])
+    assert (view.rows(), view.faults()) == ([], ["Tasks whose NOW() is ahead of the server's clock, which has stepped back: 1"])
     assert view.at(NOW_MS + 21 * MINUTE_MS).warnings() == []
 
 

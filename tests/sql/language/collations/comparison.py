@@ -5,7 +5,7 @@
 First it checks the keys of `--texts` strings for each collation against the database's comparisons. Then it follows a table of `--rows`
 rows, and runs the same queries there and here, ad hoc and as views. Every result must be equal: an error counts as a difference.
 Finally it runs `--queries` generated queries of computed text on MySQL, in connections of both default collations. A result must equal
-both of MySQL's, unless the query fails or warns of its labels.
+both of MySQL's, unless the query fails.
 """
 
 import argparse
@@ -72,7 +72,6 @@ MORE_MYSQL = ["utf8mb4_0900_as_cs", "utf8mb4_0900_as_ci", "utf8mb4_unicode_520_c
 # The text columns of the table `names`, and the collations that a connection has by default.
 NAME_COLUMNS = {"general": "utf8mb4_general_ci", "unicode": "utf8mb4_unicode_ci", "swedish": "latin1_swedish_ci", "exact": "utf8mb4_bin"}
 CONNECTION_COLLATIONS = ["utf8mb4_general_ci", "utf8mb4_0900_ai_ci" if os.environ.get("ODRADEK_MYSQLD") else "utf8mb4_uca1400_nopad_ai_ci"]
-LABEL_WARNING = "the collation of its connection"
 FAULTS = ("different", "failed")
 
 # {t} is the table, {c} the column, and {a} and {b} are constants. They return ids, because equal values can have different text.
@@ -269,19 +268,6 @@ class Comparison:
             self.sql.execute(f"DROP MATERIALIZED VIEW {view}")
         return {name: difference for name, difference in found.items() if difference}
 
-    def rows_and_label_warnings(self, statement):
-        notices = []
-
-        def add(notice):
-            notices.append(notice.message_primary)
-
-        self.sql.add_notice_handler(add)
-        try:
-            rows = rows_of(self.sql, statement)
-        finally:
-            self.sql.remove_notice_handler(add)
-        return rows, [notice for notice in notices if LABEL_WARNING in notice]
-
     def computed_outcomes(self, query_count):
         """Yield the executor, the query, and its verdict with the details. It skips the queries that MySQL rejects."""
         executors = islice(cycle(["ad hoc", "DuckDB"] * 7 + ["view"]), query_count)
@@ -306,24 +292,22 @@ class Comparison:
 
     def _verdict(self, executor, query, expected):
         try:
-            found, warnings = self._run(executor, query.replace("<table>", "mysql_db.names").replace("<text>", "varchar(40)"))
+            found = self._run(executor, query.replace("<table>", "mysql_db.names").replace("<text>", "varchar(40)"))
         except psycopg.Error as error:
             return "rejected" if error.sqlstate == NOT_SUPPORTED or executor == "view" else "failed", str(error)
         if executor == "view" or not re.search(r"LIMIT \d+$", query):
             found, expected = sorted(found), list(map(sorted, expected))
         is_equal = all(rows == found for rows in expected)
-        if warnings:
-            return "equal, with a warning" if is_equal else "warned", warnings[0]
         return ("equal", "") if is_equal else ("different", f"ours: {found[:9]}, MySQL's: {[rows[:9] for rows in expected]}")
 
     def _run(self, executor, query):
         if executor != "view":
             with scanning_in_duckdb(self.sql) if executor == "DuckDB" else nullcontext():
-                return self.rows_and_label_warnings(query)
+                return rows_of(self.sql, query)
         view = f"view_{next(self._numbers)}"
-        _, warnings = self.rows_and_label_warnings(f"CREATE MATERIALIZED VIEW {view} AS {query}")
+        self.sql.execute(f"CREATE MATERIALIZED VIEW {view} AS {query}")
         try:
-            return rows_of(self.sql, f"SELECT * FROM {view}"), warnings
+            return rows_of(self.sql, f"SELECT * FROM {view}")
         finally:
             self.sql.execute(f"DROP MATERIALIZED VIEW {view}")
 
@@ -352,7 +336,7 @@ def main():
     parser.add_argument("--texts", type=int, default=20_000, help="the strings for each collation's keys, or 0")
     parser.add_argument("--rows", type=int, default=300, help="the rows for the queries, or 0")
     parser.add_argument("--queries", type=int, default=2_000, help="the generated queries of computed text")
-    parser.add_argument("--refusals", action="store_true", help="also print those of them that fail or warn")
+    parser.add_argument("--refusals", action="store_true", help="also print those of them that fail")
     parser.add_argument("--all", action="store_true", help="also use the less common collations")
     parser.add_argument("--log", help="a file for the servers' output")
     options = parser.parse_args()

@@ -2,6 +2,7 @@
 
 import shutil
 
+import psycopg
 import pytest
 
 from tests.sql.language.collations.comparison import (
@@ -74,22 +75,27 @@ LABEL_QUERIES = [
 ]
 
 
-def rows_and_label_warnings(comparison, statement, source="mysql_db"):
-    return comparison.rows_and_label_warnings(statement.replace("<table>", f"{source}.words"))
+def rows_unless_rejected(comparison, statement, source="mysql_db"):
+    """None if a collation of MySQL's connection could give another result."""
+    try:
+        return rows_of(comparison.sql, statement.replace("<table>", f"{source}.words"))
+    except psycopg.errors.FeatureNotSupported as error:
+        if "collation of its connection" not in str(error):
+            raise
+        return None
 
 
 @pytest.mark.parametrize("template", LABEL_QUERIES)
 def test_labels_give_the_rows_of_mysql(comparison, template):
     def outcome(a, b, c):
         query = template.format(label=label(a, b), a=a, b=b, c=c)
-        rows, warnings = rows_and_label_warnings(comparison, query)
-        return rows == rows_of(comparison.connections["mysql"], query.replace("<table>", "words")), bool(warnings)
+        return rows_unless_rejected(comparison, query) == rows_of(comparison.connections["mysql"], query.replace("<table>", "words"))
 
     # The later queries can reuse this one's plan.
-    assert outcome("Yes", "No", "Yes") == (True, False)
+    assert outcome("Yes", "No", "Yes")
     for texts in [("Yes", "No", "yes"), ("Yes", "no", "Yes"), ("yes", "Yes", "yes"), ("é", "f", "e")]:
-        assert outcome(*texts) == (True, False), texts
-    assert outcome("Yes", "No", "Yes") == (True, False)
+        assert outcome(*texts), texts
+    assert outcome("Yes", "No", "Yes")
 
 
 @pytest.mark.parametrize(
@@ -101,24 +107,24 @@ def test_labels_give_the_rows_of_mysql(comparison, template):
         ("postgres_db", f"SELECT id FROM <table> WHERE {label('Yes', 'No')} = 'yes'"),
     ],
 )
-def test_labels_with_a_known_collation_get_no_warning(comparison, source, query):
-    assert rows_and_label_warnings(comparison, query, source)[1] == []
+def test_labels_with_a_known_collation_are_accepted(comparison, source, query):
+    assert rows_unless_rejected(comparison, query, source) is not None
 
 
-def test_reused_plan_warns_only_for_the_constants_that_need_it(comparison):
-    def has_warning(constant):
-        return bool(rows_and_label_warnings(comparison, f"SELECT count(*) FROM <table> WHERE {label('Yes', 'No')} = '{constant}'")[1])
+def test_reused_plan_fails_only_for_the_constants_that_need_it(comparison):
+    def is_rejected(constant):
+        return rows_unless_rejected(comparison, f"SELECT count(*) FROM <table> WHERE {label('Yes', 'No')} = '{constant}'") is None
 
     constants = ["Yes", "Yes ", "Yes", "Yes "]
-    assert list(map(has_warning, constants)) == [False, True, False, True]
+    assert list(map(is_rejected, constants)) == [False, True, False, True]
     with scanning_in_duckdb(comparison.sql):
-        assert list(map(has_warning, constants)) == [False, True, False, True]
+        assert list(map(is_rejected, constants)) == [False, True, False, True]
 
 
-def test_new_view_warns_of_labels_whose_order_depends_on_the_connection(comparison):
+def test_new_view_rejects_labels_whose_order_depends_on_the_connection(comparison):
     statement = f"CREATE MATERIALIZED VIEW labelled AS SELECT id FROM <table> WHERE {label('<10', '10+')} < '5'"
-    _, (warning,) = rows_and_label_warnings(comparison, statement)
-    assert "'<10'" in warning
+    with pytest.raises(psycopg.errors.FeatureNotSupported, match="'<10'"):
+        comparison.sql.execute(statement.replace("<table>", "mysql_db.words"))
 
 
 def test_window_can_be_partitioned_by_a_constant_that_python_computes(comparison):
@@ -127,7 +133,7 @@ def test_window_can_be_partitioned_by_a_constant_that_python_computes(comparison
         assert rows_of(comparison.sql, query) == [(60,)]
 
 
-def test_generated_computed_text_gives_the_rows_of_mysql_or_a_warning(comparison):
+def test_generated_computed_text_gives_the_rows_of_mysql_or_an_error(comparison):
     outcomes = list(comparison.computed_outcomes(60))
     assert [outcome for outcome in outcomes if outcome[2] in FAULTS] == [], f"seed {SEED}"
     assert sum(verdict == "equal" for _, _, verdict, _ in outcomes) > 40, f"seed {SEED}"

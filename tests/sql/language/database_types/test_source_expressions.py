@@ -41,7 +41,7 @@ TYPES = [
     "SELECT id, txt::char(2), txt::char, txt::char(3) = '', txt::citext = 'a', uid::text::uuid = '0000000F000010008000000000000001' FROM t",
     "SELECT id, dbl::real, num::real * 3, (dbl::real / 3::real)::text, whole::real::text, '0.1'::real = 0.1, '{0.1}'::real[] FROM t",
     "SELECT pg_typeof(rl + rl)::text, pg_typeof(rl + 1)::text, pg_typeof(chr)::text, pg_typeof(ARRAY[cit])::text, pg_typeof('a')::text,"
-    " pg_typeof(g)::text, pg_typeof(now())::text, pg_typeof(sum(g) OVER ())::text FROM t",
+    " pg_typeof(g::int)::text, pg_typeof(now())::text, pg_typeof(sum(g) OVER ())::text FROM t",
     "SELECT id, ARRAY[txt, chr, NULL]::varchar(1)[], ARRAY[vch] @> (ARRAY['a', 'B'])::varchar(9)[], '{abc}'::varchar(2)[] FROM t",
     "SELECT id, ARRAY[vch] = '{}'::varchar(9)[], chr = ANY ('{a,bc}'::varchar(1)[]) FROM t",
     "SELECT id, host(addr), host(net), upper(host(addr)) LIKE '10.%' FROM t",

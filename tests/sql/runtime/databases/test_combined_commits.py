@@ -1,9 +1,12 @@
-"""A statement warns if it reads one database through relations that can be at different commits."""
+"""A statement fails if it reads one database through relations that can be at different commits."""
 
 # ruff: noqa: F811
+import re
+
 import pytest
 
 from odradek.changes.catalog import CatalogSource
+from odradek.sql import SqlError
 from tests.sql.runtime.databases.scripted_connect import table
 from tests.sql.runtime.databases.test_source_statements import COLUMNS, platform, shop  # noqa: F401
 
@@ -17,14 +20,22 @@ def declare(shop, name, topic, properties=CHANGES, kind="TABLE"):
     shop.run(f"CREATE {kind} @_{name} ({columns}) WITH (KAFKA_TOPIC = '{topic}', PARTITIONS = 1, {properties})")
 
 
-def warns(shop, *relations):
-    """A repeated query can skip the checks, and must keep the warning."""
+def is_rejected(shop, *relations):
+    """A repeated query can skip the checks, and must keep its outcome. The error's remedy turns it into a warning."""
     query = "SELECT 1 FROM " + ", ".join(f"{relation} r{index}" for index, relation in enumerate(relations))
     outcomes = set()
     for _ in range(3):
-        with shop.run(query) as result:
-            assert list(result) == []
-            outcomes.add("different commits of a database" in " ".join(result.warnings))
+        try:
+            assert list(shop.run(query)) == []
+        except SqlError as error:
+            shop.run(re.search(r"different commits of a database.* To accept only this, run: (.*?;)", error.message)[1])
+            for _ in range(2):
+                with shop.run(query) as result:
+                    assert (list(result), "different commits of a database" in " ".join(result.warnings)) == ([], True)
+            shop.run("UNSET 'ksql.query.allow.mixed.commits'")
+            outcomes.add(True)
+        else:
+            outcomes.add(False)
     (outcome,) = outcomes
     return outcome
 
@@ -53,7 +64,7 @@ def test_topic_of_a_followed_table_advances_independently(shop):
         ("@.orders", "@_codes"): False,
         ("@.orders", "@.items", "@_direct"): False,
     }
-    assert {relations: warns(shop, *relations) for relations in expected} == expected
+    assert {relations: is_rejected(shop, *relations) for relations in expected} == expected
     for name in ("TABLE @_declared", "STREAM @_events", "TABLE @_codes"):
         shop.run(f"DROP {name} CASCADE")
 
@@ -61,11 +72,11 @@ def test_topic_of_a_followed_table_advances_independently(shop):
 def test_change_topics_of_one_database_advance_independently(shop):
     for name, topic in {"orders": "@_a.public.orders", "items": "@_a.sales.items", "other": "@_b.public.orders"}.items():
         declare(shop, name, topic)
-    assert warns(shop, "@_orders", "@_items")
-    assert not warns(shop, "@_orders", "@_other")
+    assert is_rejected(shop, "@_orders", "@_items")
+    assert not is_rejected(shop, "@_orders", "@_other")
 
 
 def test_topics_of_one_connector_advance_independently(shop):
     orders, items = (table(shop.name, name, COLUMNS) for name in ("orders", "items"))
     shop.publish(orders, items, CatalogSource("scripted", "postgresql", f"{shop.name}.transaction"))
-    assert warns(shop, f'"{orders.topic}"', f'"{items.topic}"')
+    assert is_rejected(shop, f'"{orders.topic}"', f'"{items.topic}"')

@@ -63,7 +63,7 @@ class Shop:
             return [column.standard_name for column in result.columns]
 
     def state(self):
-        return next((row["STATE"] for row in self.run("SHOW SOURCES").dicts() if row["NAME"] == self.name.upper()), None)
+        return next((row["STATE"] for row in self.run("SHOW SOURCES").dicts() if row["NAME"] == self.name), None)
 
     @property
     def servers(self):
@@ -98,11 +98,11 @@ def shop(platform):
 
 def test_tables_have_the_columns_of_the_catalog(shop):
     created = shop.create(table(shop.name, "Items", COLUMNS, schema="sales"), table(shop.name, "log", {"line": "string"}, key=None))
-    assert (created.message, created.warnings) == (f"Created source {shop.name.upper()}. It has 3 tables.", [])
+    assert (created.message, created.warnings) == (f"Created source {shop.name}. It has 3 tables.", [])
     assert shop.columns("SELECT * FROM @.orders") == shop.columns('SELECT * FROM @_sales."Items"') == list(COLUMNS)
     assert shop.columns("SELECT * FROM @.log") == ["line"]
     assert shop.columns("SELECT @.orders.id, @.log.* FROM standard.@.orders, @.log") == ["id", "line"]
-    assert [row[0] for row in shop.run("DESCRIBE @.orders")] == ["NOTE", "ID", "CENTS"]
+    assert [row[0] for row in shop.run("DESCRIBE @.orders")] == ["note", "id", "cents"]
     described = shop.run("DESCRIBE SOURCE @ ").entity["source"]
     assert (described["state"], described["retainedWalBytes"], len(described["tables"])) == ("RUNNING", 4_096, 3)
 
@@ -225,7 +225,7 @@ def test_existing_topics_are_neither_used_nor_deleted(shop):
 def test_drop_needs_cascade_for_views_and_force_for_an_unreachable_database(shop):
     shop.create()
     shop.run("CREATE VIEW @_plain AS SELECT id FROM @.orders")
-    with pytest.raises(SqlError, match=r"(?s)_PLAIN.*CASCADE"):
+    with pytest.raises(SqlError, match=r"(?s)_plain.*CASCADE"):
         shop.run("DROP SOURCE @ ")
     shop.worker.failures["DELETE"] = 502
     with pytest.raises(SqlError, match="FORCE"):
@@ -242,7 +242,7 @@ def test_replacement_changes_the_password_and_the_tables(shop):
     shop.run(f"CREATE OR REPLACE SOURCE @ FROM '{URL.replace('s3cret', 'other')}'")
     shop.run("CREATE VIEW @_plain AS SELECT id FROM @.orders")
     without_password = "CREATE OR REPLACE SOURCE @ FROM 'postgresql://app@db.example/shop'"
-    with pytest.raises(SqlError, match="_PLAIN"):
+    with pytest.raises(SqlError, match="_plain"):
         shop.run(f"{without_password} FOR TABLES (items)")
     shop.run(f"{without_password} FOR TABLES (orders)")
     assert shop.configs()[0]["database.password"] == "other"
@@ -354,7 +354,7 @@ def test_postgres_clients_see_a_schema(shop, platform, database):
     shop.worker.tables[name].append(table(name, "log", {"line": "string"}, key=None))
     with psycopg.connect(host="127.0.0.1", port=port, user="me", dbname=database, autocommit=True) as connection:
         assert connection.execute(f"CREATE SOURCE {name} FROM '{URL}'").statusmessage == "CREATE SOURCE"
-        assert name.upper() in [row[0] for row in connection.execute("SHOW SOURCES")]
+        assert (name if database == "standard" else name.upper()) in [row[0] for row in connection.execute("SHOW SOURCES")]
         assert connection.execute(f'SELECT id FROM "{database}"."{name}"."orders" WHERE id = %s', [1]).fetchall() == []
     engine = sqlalchemy.create_engine(f"postgresql+psycopg://me@127.0.0.1:{port}/{database}", poolclass=sqlalchemy.NullPool)
     inspector = sqlalchemy.inspect(engine)

@@ -250,8 +250,8 @@ def test_parameter_is_a_uuid_only_in_a_session_that_searches_a_source(accounts, 
 @pytest.mark.parametrize(
     ("query", "message"),
     [
-        ("SELECT 'pro'::tier", "unknown type: TIER"),
-        ("SELECT id FROM users WHERE email = 'a'::tier", "unknown type: TIER"),
+        ("SELECT 'pro'::tier", "unknown type: tier"),
+        ("SELECT id FROM users WHERE email = 'a'::tier", "unknown type: tier"),
         ("SELECT id FROM users WHERE tier = 'gold'::tier", "invalid input value for enum"),
     ],
 )

@@ -34,7 +34,7 @@ def migrate(shop, **columns):
 
 
 def key_type(shop, view):
-    return next(row[1] for row in shop.run(f"DESCRIBE {view}") if row[0] == "ID")
+    return next(row[1] for row in shop.run(f"DESCRIBE {view}") if row[0] == "id")
 
 
 def identified(shop, name="orders", table_id="1", **columns):
@@ -192,8 +192,9 @@ def test_view_that_can_show_part_of_a_transaction_warns_at_its_creation(shop):
 
     warnings = [" ".join(shop.run(f"CREATE MATERIALIZED VIEW @_{name} {text}").warnings) for name, text in views.items()]
 
-    assert [text.partition(PARTIAL)[2][:13] for text in warnings] == ["", "", "", "", "it reads SHOP", "it reads the "]
+    assert [text.partition(PARTIAL)[2][:13] for text in warnings] == ["", "", "", "", "it reads shop", "it reads the "]
     assert [row["CONSISTENCY"] for row in shop.run("SHOW VIEWS EXTENDED").dicts()] == ["TRANSACTION"] * 4 + ["EVENTUAL"] * 2
+    shop.run("SET 'ksql.query.allow.mixed.commits' = 'true'")
     for (left, right), can_differ in JOINED.items():
         with shop.run(f"SELECT id FROM {left} JOIN {right} USING (id)") as result:
             assert (list(result), "different commits of a database" in " ".join(result.warnings)) == ([], can_differ), (left, right)

@@ -1,7 +1,9 @@
 """A statement reads the views of a scripted source at the commit of its tables, on every route."""
 
+import re
 import threading
 from contextlib import closing
+from functools import partial
 
 import psycopg
 import pytest
@@ -71,6 +73,28 @@ def test_every_route_reads_views_and_tables_at_one_commit(bank):
     assert commits(bank) == {3}
 
 
+def test_owner_can_accept_the_omission_of_an_unreadable_record(bank):
+    bank.platform.producer.send(bank.tables["lines"].topic, b"not an event", key=b"stray")
+    bank.send(*bank.transaction(2))
+
+    def error_of(query):
+        try:
+            bank.client.execute(query)
+        except psycopg.Error as error:
+            return str(error)
+
+    for query in ("SELECT sum(cents) FROM lines", LOOKUP):
+        error = wait_until(partial(error_of, query))
+        statement = re.search(rf"ALTER TABLE {bank.name}.lines SKIP UNREADABLE RECORDS .*?;", error)[0]
+    bank.client.execute(statement)
+
+    eventually(lambda: error_of(SUMS), None)
+    bank.send(*bank.transaction(3))
+    eventually(lambda: commits(bank), {3})
+    bank.warnings.clear()
+    assert (bank.client.execute(JOIN).fetchall(), bank.warnings) == ([(3, 3, 3)], [])
+
+
 def test_repeatable_read_sees_a_view_at_the_commit_of_an_earlier_table(bank):
     other = bank.connect()
     for number, first_read in enumerate(["SELECT sum(cents) FROM invoices", "SELECT cents FROM invoices WHERE id = 1"], 1):
@@ -106,13 +130,18 @@ def test_lookup_does_not_wait_for_the_circuit_until_a_later_commit_was_read(bank
         may_finish.set()
 
 
-def test_paused_view_warns_of_its_earlier_commit(bank):
+def test_paused_view_is_combined_with_later_commits_only_on_request(bank):
     bank.client.execute("PAUSE billed")
     bank.send(*bank.transaction(2))
+    bank.client.execute("SET 'ksql.dialect' = 'standard';")
+    for query in (SUMS, JOIN):
+        with pytest.raises(psycopg.Error, match="The view billed shows an earlier commit, because it is paused"):
+            bank.client.execute(query)
+    bank.client.execute("SET 'ksql.query.allow.mixed.commits' = 'true';")
     for query in (SUMS, JOIN):
         bank.warnings.clear()
         assert bank.client.execute(query).fetchall() == [(1, 2, 2)]
-        assert "The view BILLED shows an earlier commit, because it is paused." in bank.warnings
+        assert "The view billed shows an earlier commit, because it is paused." in bank.warnings
     bank.client.execute("RESUME billed")
     assert commits(bank) == {2}
 

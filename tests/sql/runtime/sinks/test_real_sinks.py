@@ -1,8 +1,11 @@
 """What the statements of sinks do to real connectors and databases."""
 
+import re
+
 import psycopg
 import pytest
 
+from odradek.client.blocking import Producer
 from tests.connect.copying.stack import WAIT_S, running_stack
 from tests.support.database_server import missing_reason
 from tests.support.polling import eventually, wait_until
@@ -46,6 +49,38 @@ def test_sink_continues_after_a_replanned_view_a_pause_and_a_new_address(stack):
         with pytest.raises(psycopg.Error, match="TAKE_OVER"):
             stack.sink("big", target)
         assert len(target.rows(queries[1])) == 4
+
+
+def test_sink_of_a_view_waits_for_an_unreadable_record_until_its_omission_is_accepted(stack):
+    target = stack.database("postgresql")
+    stack.sql("CREATE STREAM clicks (page text, n int) WITH (KAFKA_TOPIC = 'clicks', FORMAT = 'JSON', PARTITIONS = 1)")
+    stack.sql("CREATE MATERIALIZED VIEW visits AS SELECT page, sum(n) AS n FROM clicks GROUP BY page")
+    stack.sink("visits", target)
+
+    def send(*values):
+        with Producer(stack.bootstrap) as producer:
+            for value in values:
+                producer.send("clicks", value)
+        stack.sql("REFRESH MATERIALIZED VIEW visits")
+
+    def await_copy(total):
+        eventually(lambda: target.rows("SELECT page, n FROM visits"), [("/", total)], timeout_s=WAIT_S)
+
+    send(b'{"page": "/", "n": 1}')
+    await_copy(1)
+    send(b'{"page": "/', b'{"page": "/", "n": 2}')
+    wait_until(lambda: "a result that is wrong" in str(stack.sql("SHOW SINKS")), "the sink's warning", timeout_s=WAIT_S)
+    assert target.rows("SELECT n FROM visits") == [(1,)]
+
+    with pytest.raises(psycopg.Error) as raised:
+        stack.sql("SELECT * FROM visits")
+    stack.sql(re.search(r"ALTER STREAM clicks SKIP .*?;", str(raised.value))[0])
+    await_copy(3)
+
+    stack.sql("ALTER STREAM clicks SET (ON_ERROR = 'SKIP')")
+    send(b"{", b'{"page": "/", "n": 4}')
+    await_copy(7)
+    stack.sql("DROP STREAM clicks CASCADE")
 
 
 @pytest.mark.skipif(missing_reason("mariadb") is not None, reason="MariaDB is not installed")

@@ -96,7 +96,7 @@ def shop(platform):
 def test_each_kind_of_relation_gets_its_connector(shop):
     shop.follow()
     shop.run('CREATE MATERIALIZED VIEW #_totals AS SELECT sum(cents) AS "inCents", note FROM #.orders GROUP BY note')
-    assert shop.run(f"CREATE SINK a FROM #_totals INTO '{TARGET}'").message == "Created sink A."
+    assert shop.run(f"CREATE SINK a FROM #_totals INTO '{TARGET}'").message == "Created sink a."
     shop.run("CREATE SINK b FROM #.orders INTO 'redis://cache.example' WITH (TABLE_NAME = 'order')")
     shop.run("CREATE SINK c FROM # INTO 'postgresql://app:pw@replica.example/copy?sslmode=require&schema=raw' WITH (TAKE_OVER = TRUE)")
 
@@ -108,14 +108,14 @@ def test_each_kind_of_relation_gets_its_connector(shop):
     assert (of_source["connection.url"], of_source["connection.password"]) == ("jdbc:postgresql://replica.example:5432/copy", "pw")
     described = [(column.name, column.field, column.type, column.is_key) for column in shop.description(topic).columns]
     assert described == [("inCents", "inCents", "DECIMAL(38, 0)", False), ("note", "NOTE", "STRING", True)]
-    assert list(shop.sinks()["A"].values()) == ["A", topic, SHOWN, "RUNNING", "1.2", None, None]
+    assert list(shop.sinks()["a"].values()) == ["a", topic, SHOWN, "RUNNING", "1.2", None, None]
 
-    assert shop.error("DROP MATERIALIZED VIEW #_totals").startswith("Cannot drop #_TOTALS, because these sinks depend on it: A.")
-    assert "#_TOTALS, the sink A, the sink B, the sink C." in shop.error("DROP SOURCE #")
+    assert shop.error("DROP MATERIALIZED VIEW #_totals").startswith("Cannot drop #_totals, because these sinks depend on it: a.")
+    assert "#_totals, the sink a, the sink b, the sink c." in shop.error("DROP SOURCE #")
     kept = f"Its data stays in {SHOWN}, and is no longer updated."
-    assert shop.run("DROP MATERIALIZED VIEW #_totals CASCADE").warnings[0] == f"CASCADE dropped the sink A. {kept}"
-    assert shop.run("DROP SINK b").message == "Dropped sink B. Its data stays in redis://cache.example, and is no longer updated."
-    assert (list(shop.sinks()), shop.config()) == (["C"], of_source)
+    assert shop.run("DROP MATERIALIZED VIEW #_totals CASCADE").warnings[0] == f"CASCADE dropped the sink a. {kept}"
+    assert shop.run("DROP SINK b").message == "Dropped sink b. Its data stays in redis://cache.example, and is no longer updated."
+    assert (list(shop.sinks()), shop.config()) == (["c"], of_source)
 
 
 def test_replacement_publishes_its_columns_with_its_rows(shop):
@@ -189,24 +189,24 @@ def test_address_and_password_change_without_another_copy(shop):
     shop.follow()
     shop.run(f"CREATE SINK a FROM #.orders INTO '{TARGET}'")
     first = shop.config()
-    assert shop.run(f"CREATE SINK a FROM #.orders INTO '{SHOWN}'").message == "The sink A is unchanged."
-    assert shop.run("CREATE SINK IF NOT EXISTS a FROM # INTO 'redis://other.example'").message == "The sink A already exists."
+    assert shop.run(f"CREATE SINK a FROM #.orders INTO '{SHOWN}'").message == "The sink a is unchanged."
+    assert shop.run("CREATE SINK IF NOT EXISTS a FROM # INTO 'redis://other.example'").message == "The sink a already exists."
     assert "Use CREATE OR REPLACE SINK" in shop.error(f"CREATE SINK a FROM #.orders INTO '{SHOWN}' WITH (PASSWORD = 'next')")
-    assert shop.run(f"CREATE OR REPLACE SINK a FROM #.orders INTO '{SHOWN}' WITH (PASSWORD = 'next')").message == "Changed sink A."
+    assert shop.run(f"CREATE OR REPLACE SINK a FROM #.orders INTO '{SHOWN}' WITH (PASSWORD = 'next')").message == "Changed sink a."
     assert shop.config() == first | {"password": "next"}
 
     shop.run("CREATE OR REPLACE SINK a FROM #.orders INTO 'clickhouse://writer@other.example/reports'")
     assert (shop.config()["copy.id"], shop.config()["hostname"], shop.config().get("password")) == (first["copy.id"], "other.example", None)
     for change in (f"# INTO '{TARGET}'", f"#.orders INTO '{TARGET}2'", f"#.orders INTO '{TARGET}' WITH (TABLE_NAME = 'x')"):
-        assert "of the sink A cannot change" in shop.error(f"CREATE OR REPLACE SINK a FROM {change}")
+        assert "of the sink a cannot change" in shop.error(f"CREATE OR REPLACE SINK a FROM {change}")
 
 
 def test_rejected_statement_leaves_nothing(shop):
     shop.follow()
     shop.run("CREATE VIEW #_plain AS SELECT id FROM #.orders")
     for text, expected in {
-        f"#_plain INTO '{TARGET}'": "#_PLAIN is a view. A sink copies a materialized view",
-        f"#.order INTO '{TARGET}'": "#.ORDER does not exist. Did you mean",
+        f"#_plain INTO '{TARGET}'": "#_plain is a view. A sink copies a materialized view",
+        f"#.order INTO '{TARGET}'": "#.order does not exist. Did you mean",
         f"# INTO '{TARGET}' WITH (TAKEOVER = TRUE)": "TAKEOVER Did you mean `TAKE_OVER`",
         f"# INTO '{TARGET}?color=1'": "unknown option color",
         "# INTO 'postgresql://app@h/d?color=1'": "unknown option (color)",
@@ -222,9 +222,9 @@ def test_rejected_statement_leaves_nothing(shop):
     assert (checked.message, checked.warnings) == ("The check has passed. Nothing was changed.", ["It creates public.copy."])
     create = f"CREATE SINK a FROM # INTO '{TARGET}'"
     shop.worker.sink_task = {"id": 0, "state": "FAILED", "trace": "no route\nmore"}
-    assert shop.error(create) == "The connector of the sink A has failed: no route\nThe sink was not created."
+    assert shop.error(create) == "The connector of the sink a has failed: no route\nThe sink was not created."
     shop.worker.sink_problems = [{"problem": "orders has rows", "remedy": "Take it over"}]
-    assert shop.error(create) == "The sink A cannot write to its target: orders has rows\nTake it over"
+    assert shop.error(create) == "The sink a cannot write to its target: orders has rows\nTake it over"
     assert (shop.sinks(), shop.worker.sinks) == ({}, {})
 
 
@@ -234,21 +234,21 @@ def test_status_has_the_problem_and_its_remedy(shop):
     shop.run(create)
 
     def condition():
-        return shop.sinks()["A"]["STATE"], shop.sinks()["A"]["PROBLEM"]
+        return shop.sinks()["a"]["STATE"], shop.sinks()["a"]["PROBLEM"]
 
     shop.run("PAUSE SINK a")
-    assert condition() == ("PAUSED", "The target is not updated. RESUME SINK A continues.")
+    assert condition() == ("PAUSED", "The target is not updated. RESUME SINK a continues.")
     shop.run("RESUME SINK a")
     tables = [{"relation": "public.orders", "topic": "t", "target": "reports.orders", "phase": "blocked", "problem": "Grant it", "lag": 7}]
     shop.worker.copy = {"phase": "blocked", "problem": "Grant it", "tables": tables}
     assert list(shop.run("DESCRIBE a")) == [
-        ("A", SHOWN, "BLOCKED", None, "7", "Grant it"),
+        ("a", SHOWN, "BLOCKED", None, "7", "Grant it"),
         ("public.orders", "reports.orders", "BLOCKED", None, "7", "Grant it"),
     ]
     shop.worker.reset()
     shop.worker.sinks.clear()
     assert condition() == ("INCOMPLETE", "The sink has no connector. Run its CREATE SINK again, or drop it.")
-    assert shop.run(create).message == "Created sink A."
+    assert shop.run(create).message == "Created sink a."
 
     shop.worker.failures["DELETE"] = 500
     assert "it failed" in shop.error("DROP SINK a")
@@ -265,14 +265,14 @@ def test_sink_cannot_feed_its_own_source(shop):
     shop.run("CREATE MATERIALIZED VIEW #_w AS SELECT id FROM #_v")
     for relation in ("#", "#.orders", "#_w"):
         error = shop.error(f"CREATE SINK a FROM {relation} INTO 'postgresql://app@alias.example/#'")
-        assert error.startswith("A sink would feed its own source: the sink A writes a table that the source # follows")
+        assert error.startswith("A sink would feed its own source: the sink a writes a table that the source # follows")
 
     shop.run("CREATE SINK there FROM #_w INTO 'postgresql://app@alias.example/#b'")
-    assert "the sink THERE writes" in shop.error("CREATE SINK back FROM #b.orders INTO 'postgresql://app@alias.example/#'")
-    assert "the sink THERE writes" in shop.error("CREATE OR REPLACE MATERIALIZED VIEW #_v AS SELECT id FROM #b.orders")
+    assert "the sink there writes" in shop.error("CREATE SINK back FROM #b.orders INTO 'postgresql://app@alias.example/#'")
+    assert "the sink there writes" in shop.error("CREATE OR REPLACE MATERIALIZED VIEW #_v AS SELECT id FROM #b.orders")
     shop.run("CREATE SINK aside FROM #b.orders INTO 'postgresql://app@alias.example/#b?schema=copies'")
-    assert "the sink ASIDE writes" in shop.error("CREATE OR REPLACE SOURCE #b FROM 'postgresql://app@db.example/#b'")
-    assert list(shop.sinks()) == ["ASIDE", "THERE"]
+    assert "the sink aside writes" in shop.error("CREATE OR REPLACE SOURCE #b FROM 'postgresql://app@db.example/#b'")
+    assert list(shop.sinks()) == ["aside", "there"]
 
 
 def test_sink_follows_a_renamed_table_and_is_replayed(shop, tmp_path):
@@ -280,14 +280,14 @@ def test_sink_follows_a_renamed_table_and_is_replayed(shop, tmp_path):
     shop.follow(identity=identity)
     with psycopg.connect(host="127.0.0.1", port=shop.platform.server.postgres_port, user="app", dbname=shop.name) as connection:
         assert connection.execute(f"CREATE SINK IF NOT EXISTS sink FROM orders INTO '{TARGET}'").statusmessage == "CREATE SINK"
-        assert connection.execute("SHOW SINKS").fetchone()[:2] == ("SINK", f"{shop.name}.orders".upper())
-    assert "would omit the tables of these sinks: SINK" in shop.error(
+        assert connection.execute("SHOW SINKS").fetchone()[:2] == ("sink", f"{shop.name}.orders")
+    assert "would omit the tables of these sinks: sink" in shop.error(
         "CREATE OR REPLACE SOURCE # FROM 'postgresql://app@db.example/#' FOR TABLES (x)"
     )
 
     dropped = replace(shop.worker.tables[shop.name][0], status=TableStatus.DROPPED)
     shop.worker.publish(shop.name, dropped, table(shop.name, "sales", COLUMNS, identity=identity))
-    wait_until(lambda: shop.sinks()["SINK"]["RELATION"].endswith(".SALES"))
+    wait_until(lambda: shop.sinks()["sink"]["RELATION"].endswith(".sales"))
     with connect(bootstrap=shop.platform.bootstrap, settings=shop.platform.settings) as other:
         assert other.execute("DESCRIBE SINK sink").entity["sink"] == shop.run("DESCRIBE SINK sink").entity["sink"]
 

@@ -43,6 +43,22 @@ def test_long_number_makes_its_column_a_numeric(platform, monkeypatch, long, is_
         assert platform.read(f'SELECT {column} FROM "{platform.topic}" ORDER BY rowoffset') == [(Decimal(text),) for text in texts]
 
 
+def test_times_with_and_without_an_offset_need_a_declaration(platform):
+    platform.send(b'{"at": "2026-01-01T10:00:00+02:00"}', b'{"at": "2026-01-01T10:00:00"}')
+    assert "with and without an offset" in platform.read(f'SELECT at FROM "{platform.topic}"')
+
+    platform.sql.execute(f"CREATE STREAM times (at timestamptz) WITH (KAFKA_TOPIC = '{platform.topic}', FORMAT = 'JSON')")
+
+    assert platform.read("SELECT extract(hour FROM at)::int FROM times") == [(8,), (10,)]
+
+
+def test_star_fails_on_values_that_need_a_missing_registry(platform):
+    platform.send(b"\0\0\0\0\7\2")
+
+    assert "no schema registry is configured" in platform.read(f'SELECT * FROM "{platform.topic}"')
+    assert platform.read(f'SELECT rowoffset FROM "{platform.topic}"') == [(0,)]
+
+
 def test_doubles_stay_doubles(platform):
     platform.send(*map(with_n, ["0.12345678901234566", "0.10000000000000001", "1e300", str(2**60)]))
     assert platform.read(f'SELECT n FROM "{platform.topic}" ORDER BY rowoffset') == [(0.12345678901234566,), (0.1,), (1e300,), (2.0**60,)]

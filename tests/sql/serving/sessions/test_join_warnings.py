@@ -1,9 +1,11 @@
 """A client learns why a join misses records, without access to the server's log."""
 
+from contextlib import nullcontext
+
 import pytest
 from confluent_kafka import Producer
 
-from odradek.sql import connect
+from odradek.sql import SqlError, connect
 from tests.support.polling import eventually
 from tests.support.sql_server import sql_server
 
@@ -47,6 +49,10 @@ def test_descriptions_of_a_persistent_query_have_each_warning_once(broker, sql, 
     assert [advice in one and ".py" not in one for one in warnings] == [True] * count
     for statement in (f"EXPLAIN {query_id}", "SHOW QUERIES", "SHOW QUERIES EXTENDED", "DESCRIBE priced"):
         assert sql.execute(statement).warnings == [f"{query_id}: {one}" for one in warnings]
+
+    sql.execute("SET 'ksql.dialect' = 'standard'")
+    with pytest.raises(SqlError, match="unexpected partition") if partitioner == "consistent" else nullcontext():
+        sql.execute("SELECT * FROM priced").fetchall()
 
 
 def test_push_query_warns_if_the_stream_is_older_than_the_table(broker, sql):

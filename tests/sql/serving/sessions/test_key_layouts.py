@@ -245,7 +245,7 @@ def test_an_empty_topic_follows_its_key_subject(broker, registry, sql):
 
 
 @pytest.mark.parametrize("has_registry", [False, True])
-def test_binary_keys_need_no_working_registry(broker, service, tmp_path, has_registry):
+def test_binary_keys_need_no_registry_or_else_a_working_one_or_a_key_format(broker, service, tmp_path, has_registry):
     name = f"offline{has_registry:d}"
     # The port is bound, but nothing listens on it.
     with socket.socket() as closed:
@@ -254,8 +254,14 @@ def test_binary_keys_need_no_working_registry(broker, service, tmp_path, has_reg
         with sql_server(broker.bootstrap, tmp_path, settings) as server, connect(server.url, dialect="standard") as sql:
             declare(broker, sql, name, "id bigint PRIMARY KEY")
             produce(broker, name, *((number << 24).to_bytes(8) for number in range(100)))
+            if has_registry:
+                with pytest.raises(SqlError, match=r"registry is unreachable.* KEY_FORMAT = 'KAFKA'"):
+                    rows(sql, f"SELECT id FROM {name}")
+                (topic,) = (row["TOPIC"] for row in sql.execute("SHOW TABLES").dicts() if row["NAME"] == name.lower())
+                properties = f"KAFKA_TOPIC = '{topic}', KEY_FORMAT = 'KAFKA', VALUE_FORMAT = 'JSON'"
+                sql.execute(f"DROP TABLE {name}; CREATE TABLE {name} (id bigint PRIMARY KEY, total int) WITH ({properties})")
             assert len(rows(sql, f"SELECT id FROM {name}")) == 100
-            assert ("registry is unreachable" in warnings_of(sql, f"SELECT id FROM {name}")) == has_registry
+            assert "registry" not in warnings_of(sql, f"SELECT id FROM {name}")
 
 
 def test_many_binary_keys_need_few_lookups():

@@ -10,7 +10,7 @@ import pytest
 
 from odradek.client import NewTopic
 from odradek.client.blocking import Admin, Producer
-from odradek.sql import SqlError, connect
+from odradek.sql import SqlError, connect, subscribe
 from odradek.sql.engines.unread_spans import SPANS_MAX
 from tests.support.polling import eventually
 from tests.support.sql_server import sql_server
@@ -105,6 +105,68 @@ def test_every_reader_follows_the_statement_that_an_error_prints(platform, broke
     with sql_server(broker.bootstrap, tmp_path / "second", service) as second, connect(second.url, dialect="standard") as sql:
         other = Platform(broker, platform.topic, sql)
         assert [other.read(TOTAL), other.view("total")] == [[(3,)], [(3,)]]
+
+
+def subscribed(server, name):
+    """The rows of a subscription's first batch, or its error as text."""
+    try:
+        with subscribe(server.url, name) as subscription:
+            batch = next(iter(subscription))
+    except SqlError as error:
+        return str(error)
+    return [*(tuple(row.values()) for row in batch.inserted), *batch.warnings]
+
+
+def test_subscription_of_a_view_fails_until_the_omission_is_accepted(platform, server):
+    platform.declare()
+    platform.send(1, TRUNCATED, 2)
+    platform.create_view("total", TOTAL)
+    platform.view("total")
+
+    platform.accept(subscribed(server, "total"))
+
+    eventually(lambda: subscribed(server, "total"), [(3,)])
+
+
+def test_open_subscription_continues_past_a_skipped_record(platform, server):
+    platform.declare(", ON_ERROR = 'SKIP'")
+    platform.send(1)
+    platform.create_view("total", TOTAL)
+    platform.view("total")
+
+    with subscribe(server.url, "total") as subscription:
+        batches = iter(subscription)
+        assert list(next(batches).inserted) == [{"n": 1}]
+        platform.send(TRUNCATED, 2)
+        batch = next(batch for batch in batches if {"n": 3} in [*batch.inserted, *(new for _, new in batch.updated)])
+    assert not batch.warnings
+
+
+@pytest.mark.parametrize("statement", ["SKIP UNREADABLE RECORDS", "SET"])
+@pytest.mark.parametrize("key", [None, b'{"id": 9}'])
+def test_every_reader_of_a_debezium_table_follows_a_decision(platform, server, statement, key):
+    def event(number):
+        return json.dumps({"op": "c", "before": None, "after": {"id": number, "n": number}, "source": {}}).encode()
+
+    platform.topic = platform.broker.create_topic(partitions=2, settings={"retention.ms": -1})
+    properties = f"KAFKA_TOPIC = '{platform.topic}', FORMAT = 'JSON', ENVELOPE = 'DEBEZIUM'"
+    platform.send(event(1), key=b'{"id": 1}')
+    platform.sql.execute(f"CREATE TABLE clicks (id int PRIMARY KEY, n int) WITH ({properties})")
+    platform.send(TRUNCATED, key=key)
+    platform.send(event(2), key=b'{"id": 2}')
+    platform.create_view("total", TOTAL)
+
+    def results():
+        pushed = platform.read("SELECT id, n FROM clicks EMIT CHANGES LIMIT 2")
+        return [platform.read(TOTAL), platform.view("total"), pushed, subscribed(server, "clicks")]
+
+    for error in results():
+        assert "ALTER TABLE clicks SKIP UNREADABLE RECORDS (PARTITION 0 OFFSET 1);" in error
+    platform.sql.execute(re.search(rf"ALTER TABLE clicks {statement} .*?;", error)[0])
+
+    assert [sorted(rows, key=str) for rows in results()] == [[(3,)], [(3,)], [(1, 1), (2, 2)], [(1, 1), (2, 2)]]
+    assert platform.read("SELECT rowoffset, is_accepted FROM skipped_records.clicks") == [(1, True)]
+    eventually(lambda: platform.published("total"), [('{"n":3}',)])
 
 
 def test_decision_covers_only_its_records(platform):

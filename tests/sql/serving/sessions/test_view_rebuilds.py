@@ -42,7 +42,7 @@ def test_first_fraction_rebuilds_a_view_and_its_dependent_follows(broker, sql, t
 
     produce(broker, topic, *orders(2.75))
     assert planned_steps(sql, totals, GRAND) == [("update", "TOTALS"), ("update", "GRAND")]
-    assert "changes TOTAL from" in " ".join(sql.execute(f"CREATE OR REPLACE {totals}").warnings)
+    assert "changes total from" in " ".join(sql.execute(f"CREATE OR REPLACE {totals}").warnings)
     assert total(sql, "totals") == 22.75
     assert [float(row[0]) for row in sql.execute("SELECT * FROM grand")] == [22.75]
     assert (total(sql, "grand"), planned_steps(sql, totals, GRAND)) == (22.75, [])

@@ -207,7 +207,7 @@ def test_show_views_does_not_wait_for_the_topics_of_a_query_that_has_ended(serve
         assert listing.result() == []
 
 
-def test_wrong_plan_of_an_earlier_release_warns_until_the_same_statement_replaces_it(sql, monkeypatch):
+def test_wrong_plan_of_an_earlier_release_is_a_fault_until_the_same_statement_replaces_it(sql, monkeypatch):
     view = "MATERIALIZED VIEW numbered AS SELECT id, ROW_NUMBER() OVER () AS place FROM (SELECT id FROM t ORDER BY id DESC) q"
     new_plan = view_commands._new_plan
 
@@ -219,6 +219,10 @@ def test_wrong_plan_of_an_earlier_release_warns_until_the_same_statement_replace
         sql.execute(f"CREATE {view}")
     rows = refreshed(sql, "numbered")
     assert "may be wrong: an earlier release has planned it, and it ignores the order of a subquery" in warnings(sql, "numbered")
+    sql.execute("SET 'ksql.dialect' = 'standard'")
+    with pytest.raises(SqlError, match="an earlier release has planned it"):
+        sql.execute("SELECT * FROM numbered").fetchall()
+    sql.execute("UNSET 'ksql.dialect'")
 
     sql.execute(f"CREATE OR REPLACE {view}")
     assert (refreshed(sql, "numbered"), warnings(sql, "numbered")) == (rows, "")

@@ -26,7 +26,7 @@ from odradek.sql.engines.adhoc.schema_lookups import fingerprint
 from odradek.sql.engines.duck.storage import Storage, storage_of
 from odradek.sql.errors import LimitExceeded, SqlError
 from odradek.sql.language.types.sql_types import DOUBLE, STRING
-from odradek.tables.rounded_numbers import has_only_exact_doubles, has_rounded_numbers
+from odradek.tables.rounded_numbers import may_have_rounded
 from odradek.values.decimal_header import of_field, with_decimals
 from odradek.values.inference import values_by_key
 
@@ -152,7 +152,7 @@ class JsonTopic:
         def parse_usual(values: pa.Array) -> list[pa.Array] | None:
             arrays = decode_fields(values, unparsed, declines_other_keys=has_all_fields)
             arrays = arrays or parser.parse_usual(byte_strings(values), list(map(storage_of, unparsed.values())))
-            if arrays and checks_digits and (has_rounded_numbers(values) or not all(map(has_only_exact_doubles, arrays))):
+            if arrays and checks_digits and may_have_rounded(values, arrays):
                 return None
             return arrays
 
@@ -175,8 +175,9 @@ class JsonTopic:
             self._report(misfits, keys)
             for field, column in zip(fields, parsed, strict=True):
                 if json_times.lacks_offsets(column, field.shape.type):
-                    self._run.warn(
-                        f"The field {field.key} of {self._topic} has times with and without an offset. The latter were read as UTC."
+                    self._run.report_fault(
+                        f"The field {field.key} of {self._topic} has times with and without an offset. The latter were read as UTC. "
+                        "Declare it with CREATE STREAM, as timestamptz or as text."
                     )
             return list(map(Storage.array, storages, columns))
 

@@ -13,7 +13,7 @@ from odradek.sql.engines.adhoc.topics import location
 from odradek.sql.errors import SqlError
 from odradek.sql.language.binder.conditions import columns_in, is_volatile
 from odradek.sql.language.binder.lowering import lowered
-from odradek.sql.language.catalog.skips import RecordRange, Skips, SkipSubject
+from odradek.sql.language.catalog.skips import SkipDecisions
 from odradek.sql.language.codegen.compiler import EvaluationError, compile_predicate
 from odradek.sql.language.expressions.scope import Scope
 from odradek.sql.language.syntax.expressions import ColumnRef, Expression
@@ -26,12 +26,8 @@ OpenPart = Callable[[Sequence[str]], Callable[[ConsumerRecord], Row | None]]
 
 @final
 class Omissions:
-    """`topic_id` is that of the topic whose offsets the scan has looked up."""
-
-    def __init__(
-        self, subject: SkipSubject, skips: Skips, topic_id: str, run: Run, bounds: Bounds, columns: Sequence[Column], open_part: OpenPart
-    ) -> None:
-        self._subject, self._skips, self._topic_id, self._run = subject, skips, topic_id, run
+    def __init__(self, decisions: SkipDecisions, run: Run, bounds: Bounds, columns: Sequence[Column], open_part: OpenPart) -> None:
+        self._decisions, self._run = decisions, run
         self._bounds, self._open_part = bounds, open_part
         self._types = {ColumnRef(column.name, bounds.alias): column.type for column in columns}
 
@@ -41,14 +37,16 @@ class Omissions:
         return self.is_accepted(record) or (self._run.rejects_faults and any(rejects(record) for rejects in self._tests))
 
     def is_accepted(self, record: ConsumerRecord) -> bool:
-        return self._skips.covers(self._topic_id, _range_of(record))
+        return self._decisions.allows(record)
 
     def remedy(self, record: ConsumerRecord) -> str:
-        return self._subject.remedy([_range_of(record)])
+        return self._decisions.remedy(record)
 
     def report(self, record: ConsumerRecord, what: str, reason: str, hint: str = "") -> None:
         """Fail or warn because of a record that the scan may not omit."""
-        self._run.report_unreadable(self._subject.sql_name, what, f"{location(record)}: {reason}", hint, remedy=self.remedy(record))
+        self._run.report_unreadable(
+            self._decisions.subject.sql_name, what, f"{location(record)}: {reason}", hint, remedy=self.remedy(record)
+        )
 
     @cached_property
     def _tests(self) -> list[Callable[[ConsumerRecord], bool]]:
@@ -78,7 +76,3 @@ def _rejects(read: Callable[[ConsumerRecord], Row | None], matches: Callable[[Ro
         return (row := read(record)) is not None and not matches(row)
     except EvaluationError:
         return False
-
-
-def _range_of(record: ConsumerRecord) -> RecordRange:
-    return RecordRange(record.partition, record.offset, record.offset)

@@ -32,7 +32,7 @@ from odradek.sql.engines.duck.storage import storage_of
 from odradek.sql.errors import SqlError
 from odradek.sql.language.binder.names import unique_names
 from odradek.sql.language.catalog.model import Source
-from odradek.sql.language.catalog.skips import Skips, SkipSubject
+from odradek.sql.language.catalog.skips import SkipDecisions, Skips, SkipSubject
 from odradek.sql.language.formats.codecs import Formats
 from odradek.sql.language.formats.registered_formats import FORMAT_NAMES, AnonymousSchema, subject_of
 from odradek.sql.language.formats.spec import FormatSpec, format_spec
@@ -178,7 +178,7 @@ class TopicSource:
 
     def _omissions(self, bounds: Bounds) -> Omissions:
         subject, topic_id = SkipSubject("TOPIC", self._topic, self._topic), self._topics.short_id(self._topic)
-        return Omissions(subject, self._skips, topic_id, self._run, bounds, self.columns, self._open_part)
+        return Omissions(SkipDecisions(subject, self._skips, topic_id), self._run, bounds, self.columns, self._open_part)
 
     def _open_part(self, names: Sequence[str]) -> Callable[[ConsumerRecord], Row | None]:
         used = [index for index, column in enumerate(self.columns) if column.name in names]
@@ -257,9 +257,11 @@ class TopicSource:
         if 2 * len(ids) < len(frames):
             return None
         if registry is None:
-            if not is_key and any(ids):
-                self._run.warn(
-                    f"The values of {self._topic} seem to have schema ids, but are not decoded: no schema registry is configured."
+            # A query without `*` names all columns that it needs.
+            if not is_key and any(ids) and (self._run.has_star or not self._run.rejects_faults):
+                self._run.report_fault(
+                    f"The values of {self._topic} seem to have schema ids, but are not decoded: no schema registry is configured. "
+                    "Set the server's ksql.schema.registry.url, or select the columns by name."
                 )
             return None
         latest = registry.latest(subject_of(self._topic, is_key))

@@ -8,6 +8,7 @@ from odradek.client import ConsumerRecord
 from odradek.sql.engines.adhoc.omissions import Omissions
 from odradek.sql.engines.adhoc.run import Run
 from odradek.sql.engines.adhoc.topics import location
+from odradek.sql.language.catalog.skips import SkipDecisions
 
 _DEFERRED_KEYS_MAX: Final = 100
 
@@ -21,7 +22,7 @@ class Unreadable(NamedTuple):
 
     def report(self, table: str, run: Run) -> None:
         what = f"Records of {table} that cannot be read and were skipped"
-        run.report_unreadable(table, what, self.detail, remedy=self.remedy)
+        run.report_unreadable(table, what, self.detail, self.remedy)
         if self.record_count > 1:
             run.report(what, self.detail, count=self.record_count - 1)
 
@@ -30,7 +31,7 @@ class Unreadable(NamedTuple):
 class UnreadableRecords:
     """Without `run`, nothing is reported. The caller then passes `remaining` to each reader."""
 
-    def __init__(self, table: str, run: Run | None, omissions: Omissions | None = None) -> None:
+    def __init__(self, table: str, run: Run | None, omissions: Omissions | SkipDecisions | None = None) -> None:
         self.count = 0
         self._omissions = omissions
         self._table = table
@@ -39,9 +40,10 @@ class UnreadableRecords:
         self._deferred: dict[bytes | None, Unreadable] = {}
         self._others: Unreadable | None = None
 
-    def add(self, record: ConsumerRecord, reason: str) -> None:
+    def add(self, record: ConsumerRecord, reason: str) -> bool:
+        """Return whether the record makes the table wrong."""
         if self._omissions is not None and self._omissions.allows(record):
-            return
+            return False
         self.count += 1
         found = Unreadable(f"{location(record)}: {reason}", 1, "" if self._omissions is None else self._omissions.remedy(record))
         may_defer = self._run is None or self._run.rejects_faults
@@ -49,6 +51,7 @@ class UnreadableRecords:
             self._deferred[record.key] = found
         else:
             self._report(found)
+        return True
 
     def replace(self, readable: ConsumerRecord) -> None:
         self._deferred.pop(readable.key, None)

@@ -129,8 +129,8 @@ class TableWriter:
         try:
             key, row, stamp, tag = self._reader.read(record)
         except FormatError as error:
-            unreadable.add(record, error.message)
-            self._unreadable_from = self._unreadable_from or dict(self.offsets)
+            if unreadable.add(record, error.message):
+                self._unreadable_from = self._unreadable_from or dict(self.offsets)
         else:
             unreadable.replace(record)
             values = row or (self._nulls if isinstance(key, bytes) else key + self._nulls)

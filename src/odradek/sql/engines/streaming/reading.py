@@ -71,7 +71,7 @@ class Sources:
 
         def warn(reason: str) -> None:
             message = f"{AMBIGUOUS_KEYS}, in {source.name}: {reason}"
-            log(ProcessingFailure("record", message, step=step_id, is_warning=True, label=message))
+            log(ProcessingFailure("record", message, step=step_id, label=message))
 
         return WarningKeySerde(serde, ambiguity_of, warn)
 

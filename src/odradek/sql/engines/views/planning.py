@@ -24,6 +24,7 @@ from odradek.sql.language.binder.label_terms import labels_of_column
 from odradek.sql.language.binder.queries import Binder, reads
 from odradek.sql.language.codegen.compiler import compile_value
 from odradek.sql.language.database_types.casts import UnknownLabel
+from odradek.sql.language.database_types.labels import reject_differences
 from odradek.sql.language.database_types.upgrades import released_fault
 from odradek.sql.language.functions.registry import Functions
 from odradek.sql.language.syntax import queries as ast
@@ -80,7 +81,7 @@ def plan_view(
     retention_ms: int | None = None,
     kept_key: Sequence[str] = (),
     keeps_first_rules: bool = False,
-    rejects_integer_division: bool = False,
+    rejects_differences: bool = False,
 ) -> ViewPlan:
     """Raises SqlError. `retention_ms` applies to each GROUP BY that has a window or a time bucket.
 
@@ -92,8 +93,9 @@ def plan_view(
     binder = Binder(find, functions, is_three_valued=True)
     try:
         bound = binder.bind(query)
-        if rejects_integer_division:
-            binder.labels.reject_integer_division()
+        differences = [*binder.labels.warnings, *_storage_warnings(binder, bound)]
+        if rejects_differences:
+            reject_differences(differences)
         plan = _plan(bound, shared, kept_key)
         _check_stages(plan, shared.algebra)
     except RecursionError:
@@ -103,7 +105,7 @@ def plan_view(
     if retention_ms is not None and not shared.uses_retention:
         hint = "Group by a TIMESTAMP or DATE such as DATE_TRUNC('hour', ROWTIME), or by a WINDOW without its own RETENTION."
         raise SqlError("The view's retention applies to nothing.", query.position, hint)
-    notices = (*plan.notices, *binder.labels.warnings, *_storage_warnings(binder, bound))
+    notices = (*plan.notices, *differences)
     plan = replace(plan, function_revision=functions.revision, notices=notices)
     pairs = zip(plan.columns, bound.columns, strict=True)
     return replace(plan, columns=tuple(replace(column, label=own.label, source_type=own.source_type) for column, own in pairs))

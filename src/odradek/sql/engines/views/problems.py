@@ -23,7 +23,7 @@ from odradek.streams.context import TaskContext
 from odradek.streams.runtime.positions.offset_metadata import RESET, SKIPPED, decode_offset_metadata
 
 FAILED: Final = "view:failed"
-# The unreadable records that have no span: those of a view or a Debezium table, and those that release 0.7 or earlier has counted.
+# The unreadable records that have no span: those of a view, and those that release 0.7 or earlier has counted.
 UNREADABLE: Final = "view:unreadable"
 UNWRITABLE: Final = "view:unwritable"
 OVERSIZED: Final = "view:oversized"
@@ -34,8 +34,8 @@ ZONES_CHANGED: Final = "view:zones-changed"
 OVER_LIMIT: Final = "view:over-limit"
 NUMBERS_AS_TEXT: Final = "view:numbers-as-text"
 AMBIGUOUS_KEY: Final = "view:misread-key"
-# The keys that were read while the registry was unreachable. Release 0.7 has counted the ambiguous ones here too.
-UNCHECKED_KEY: Final = "view:ambiguous-key"
+# The ambiguous keys that release 0.7 has counted.
+_EARLIER_AMBIGUOUS_KEY: Final = "view:ambiguous-key"
 # The time up to which a compute task has applied its conditions on NOW().
 _CLOCK: Final = "view:clock"
 _CLOCK_AHEAD: Final = "view:clock-ahead"
@@ -65,9 +65,13 @@ _UNREADABLE_KEYS_MAX: Final = 20
 # The offsets of the first and the last unreadable record of a reader task, from which a replacement infers its columns.
 _FIRST_UNREADABLE: Final = "view:first-unreadable"
 _LAST_UNREADABLE: Final = "view:last-unreadable"
-# These leave the rows that the view has right, or are not known to have changed one.
-_RISKS: Final = (ZONES_CHANGED, _CLOCK_AHEAD, LATE, UNCHECKED_KEY)
+# These do not hold back the view's topic. A late record belongs to no row that the view still has.
+_PUBLISHED: Final = (LATE, _EARLIER_AMBIGUOUS_KEY, _CLOCK_AHEAD)
 NO_COMMIT_YET: Final = "The view is empty until it reaches a commit of the database."
+UNMARKED: Final = (
+    "The newest changes have no transaction metadata, so the view may show a part of a transaction. "
+    "Set the connector's provide.transaction.metadata=true."
+)
 _RECOVERS: Final = "Correct or delete the rows that cause this, and the view recovers."
 _REMEDIES: Final = {
     FAILED: _RECOVERS,
@@ -79,6 +83,7 @@ _REMEDIES: Final = {
     UNWRITABLE: f"{_RECOVERS} If the cause is not in the rows, correct it and create the view again.",
     SKIPPED: "Then create the view again.",
     AMBIGUOUS_KEY: "Then create the view again.",
+    _EARLIER_AMBIGUOUS_KEY: "Then create the view again.",
 }
 _SEE_LOG: Final = "The processing log has the details."
 _RECREATE: Final = "Drop the view and create it again."
@@ -95,7 +100,8 @@ _TEXTS: Final = {
     OVER_LIMIT: ("Results that are NULL because their window or group has too many rows", "EXPLAIN shows the limit."),
     _CLOCK_AHEAD: ("Tasks whose NOW() is ahead of the server's clock, which has stepped back", "Wait, or create the view again."),
     **dict.fromkeys(
-        (AMBIGUOUS_KEY, UNCHECKED_KEY), (AMBIGUOUS_KEYS, "Declare the source again with a KEY_FORMAT, which is 'KAFKA' for binary numbers.")
+        (AMBIGUOUS_KEY, _EARLIER_AMBIGUOUS_KEY),
+        (AMBIGUOUS_KEYS, "Declare the source again with a KEY_FORMAT, which is 'KAFKA' for binary numbers."),
     ),
     NUMBERS_AS_TEXT: (
         "Operands that are text with only numbers or durations, and were ordered alphabetically",
@@ -114,7 +120,7 @@ def error_counts(values: Mapping[str, int], topics: Iterable[str]) -> dict[str, 
 @lru_cache(maxsize=1_024)
 def _error_names(topics: tuple[str, ...]) -> frozenset[str]:
     missed = {value_name(cause.value, topic) for topic in topics for cause in completeness.Cause}
-    return frozenset(missed | (_TEXTS.keys() - _RISKS))
+    return frozenset(missed | (_TEXTS.keys() - _PUBLISHED))
 
 
 def total_counts(metadata: Iterable[str]) -> Counter[str]:
@@ -138,13 +144,13 @@ def faults_of(counts: Counter[str]) -> list[Finding]:
     """Return what is known to make a view wrong or incomplete, with the remedies."""
     found = []
     for name, (what, hint) in _TEXTS.items():
-        if counts[name] > 0 and name not in _RISKS:
+        if counts[name] > 0 and name != LATE:
             codes = [code for code in CONDITION_NAMES if name == FAILED and counts[_FAILED_WITH + code] > 0]
             causes = f" ({', '.join(CONDITION_NAMES[code] for code in codes)})" if codes else ""
             text = f"{what}: {counts[name]:,}{causes}. {hint} {_REMEDIES.get(name, '')}".rstrip()
             found.append(Finding(text, next(iter(codes), DATA_EXCEPTION if name == FAILED else INCOMPLETE)))
-    empty = [name.removeprefix(_WAITING) for name in counts if name.startswith(_WAITING + NO_COMMIT_YET)]
-    return found + [Finding(text, INCOMPLETE) for text in (*empty, *_differences(counts))]
+    of_commits = [name.removeprefix(_WAITING) for name in counts if name.startswith((_WAITING + NO_COMMIT_YET, _WAITING + UNMARKED))]
+    return found + [Finding(text, INCOMPLETE) for text in (*of_commits, *_differences(counts))]
 
 
 def unreadable_offsets(metadata: str) -> list[int]:

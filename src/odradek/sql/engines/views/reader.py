@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from functools import cached_property
+from functools import cached_property, partial
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final, final
 
@@ -22,10 +22,10 @@ from odradek.sql.engines.views.exchange import Exchange, View
 from odradek.sql.engines.views.key_change import KeyChanged
 from odradek.sql.engines.views.operators.change_table import VERSIONS_KEY
 from odradek.sql.engines.views.plan import ReadStep
-from odradek.sql.engines.views.problems import AMBIGUOUS_KEY, UNCHECKED_KEY, UNREADABLE, Problems, key_digest
+from odradek.sql.engines.views.problems import AMBIGUOUS_KEY, UNREADABLE, Problems, key_digest
 from odradek.sql.engines.views.relevance import Relevance
 from odradek.sql.engines.views.source_starts import start_headers
-from odradek.sql.errors import FormatError
+from odradek.sql.errors import FormatError, SqlError
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.formats.key_ambiguity import UNCHECKED
 from odradek.sql.language.rows.change_rows import ChangeRows
@@ -151,7 +151,10 @@ class Reader:
         if (ambiguity_of := self._ambiguity_of) is None:
             return
         for reason in filter(None, (ambiguity_of(record.key) for record in records if record.key)):
-            self._problems.count(UNCHECKED_KEY if reason == UNCHECKED else AMBIGUOUS_KEY, 1)
+            if reason == UNCHECKED:
+                # A count would outlast the outage, whereas the view resumes after an error.
+                raise SqlError(reason)
+            self._problems.count(AMBIGUOUS_KEY, 1)
 
     def _send(self) -> None:
         self._exchange.emit(self._step, self._changes)
@@ -166,7 +169,8 @@ class Reader:
             self._log_failure(record, error)
             return
         now_ms, digest = self._context.now_ms(), "" if table_key is None else key_digest(table_key)
-        expiry_ms = self._relevance.expiry_ms(record, now_ms - _CLOCK_LAG_MS)
+        # The key of a change event needs its envelope, so no condition can rule it out.
+        expiry_ms = None if self._step.source.captured else self._relevance.expiry_ms(record, now_ms - _CLOCK_LAG_MS)
         is_fault = self._spans.add(record.offset, expiry_ms=expiry_ms, key=digest, clock_ms=now_ms - _CLOCK_LAG_MS)
         if digest and is_fault:
             self._spanned_keys = self._keys_in_spans()
@@ -183,11 +187,13 @@ class Reader:
             self._spanned_keys.remove(digest)
             self._spans.remove_key(digest)
 
-    def _log_failure(self, record: RawRecord, error: FormatError, *, is_fault: bool = True) -> None:
+    def _log_failure(self, record: RawRecord, error: FormatError, *, is_fault: bool = True, is_skipped: bool = True) -> None:
         message = f"Failed to read offset {record.offset} of {record.topic}-{record.partition}: {error.message}"
         position = RecordPosition(record.topic, record.partition, record.offset)
         failure = ProcessingFailure("deserialization", message, causes_of(error), record.topic, record.value)
-        self._problems.log(failure._replace(record=None if self._spans is None else position, label=unreadable_label(position, error)))
+        self._problems.log(
+            failure._replace(record=position if is_skipped and self._spans is not None else None, label=unreadable_label(position, error))
+        )
         if is_fault and is_true(self._view.env.settings.get("ksql.fail.on.deserialization.error")):
             self._context.record = record
             raise error
@@ -243,7 +249,7 @@ class ChangeTableReader(Reader):
         super().__init__(view, step, node)
         names, self._table = [one.name for one in step.columns], view.plan.steps[step.number]
         self._source = source
-        self._rows = ChangeRows(source, view.env.formats, names, self._log_failure)
+        self._rows = ChangeRows(source, view.env.formats, names, partial(self._log_failure, is_skipped=False))
         self._pick = picker(list(map([one.name for one in source_columns(source)].index, names)))
         self._key_of = key_getter(self._table.inputs[0].keys)
         self._versions: dict[bytes, tuple[int, int, bytes, int, str]] = {}
@@ -266,7 +272,7 @@ class ChangeTableReader(Reader):
             if row is None:
                 self._check_key(record, key)
             self._check_event(record, tag)
-            self._problems.on_readable_key(record.key or b"")
+            self._on_readable_key(record.key or b"")
             data = b"" if row is None else pack(pick(row))
             versions[pack(key if isinstance(key, bytes) else key_of(key))] = timestamp_ms, partition, data, position, tag
 

@@ -36,7 +36,7 @@ _WEEK_STARTS_MS: Final = range(0, 68 * 365 * DAY_MS, _WEEK_MS)
 
 
 def check_zone_rules(plan: ViewPlan, functions: Functions, offset_metadata: MutableMapping[str, int]) -> None:
-    """Record a permanent warning if a task has committed its offsets under other rules."""
+    """Record a permanent fault if a task has committed its offsets under other rules."""
     for name, zones in ((_CHECKSUM, _zone_arguments(plan, functions)), (_PARSED_CHECKSUM, _parsed_zones(plan))):
         rules = [_transitions(str(zone.value)) if isinstance(zone, Literal) else _database_version() for zone in zones]
         checksum = crc32(repr(rules).encode())
@@ -68,7 +68,7 @@ def _nodes_of_removable_rows(plan: ViewPlan) -> Iterator[Expression]:
 def _parsed_zones(plan: ViewPlan) -> Iterator[Expression]:
     """A literal for each zone that the query appends to the text of a `timestamptz`, and each call that can parse any zone's name.
 
-    The cast of a plain column is not included. Such text rarely names a zone, and each update of the rules would cause a warning.
+    The cast of a plain column is not included. Such text rarely names a zone, and each update of the rules would fail the view.
     """
     for node in _nodes_of_removable_rows(plan):
         if isinstance(node, FunctionCall) and node.name in ("PARSE_TIMESTAMP", "STRINGTOTIMESTAMP"):

@@ -8,7 +8,7 @@ from typing import Final, Literal, TypeAlias
 
 from odradek.changes.catalog import ROW_KEY
 from odradek.sql.errors import SqlError
-from odradek.sql.language.catalog.skips import Skips, SkipSubject
+from odradek.sql.language.catalog.skips import SkipDecisions, Skips, SkipSubject
 from odradek.sql.language.formats.spec import FormatSpec
 from odradek.sql.language.types.schema import Column, Schema
 from odradek.sql.language.types.sql_types import BIGINT, INTEGER
@@ -130,8 +130,12 @@ class Source:
 
     @property
     def skip_subject(self) -> SkipSubject | None:
-        """None if it must have every record, because its rows are those of a query or of a database."""
-        return None if self.is_view_or_captured else SkipSubject(self.kind, self.name, self.topic)
+        """None for a view, which must have every record of its query."""
+        return None if self.view is not None else SkipSubject(self.kind, self.name, self.topic)
+
+    def skip_decisions(self, topic_id: str) -> SkipDecisions | None:
+        """`topic_id` is the `short_topic_id` of the topic that is read."""
+        return None if (subject := self.skip_subject) is None else SkipDecisions(subject, self.skips, topic_id)
 
     @property
     def is_plain_table(self) -> bool:

@@ -14,8 +14,9 @@ from dataclasses import dataclass
 from typing import Final, Literal, NamedTuple
 
 from odradek.sql.language.syntax.formatting import string_literal
-from odradek.sql.language.syntax.sql_names import sql_name
+from odradek.sql.language.syntax.sql_names import sql_name, sql_relation
 from odradek.sql.language.types.sql_types import backquoted
+from odradek.streams.records import RawRecord
 
 # Its relations list the skipped records of the stream, table or topic with the same name.
 SKIPPED_SCHEMA: Final = "SKIPPED_RECORDS"
@@ -70,7 +71,7 @@ class SkipSubject(NamedTuple):
     @property
     def sql_name(self) -> str:
         if self.kind != "TOPIC":
-            return sql_name(self.name)
+            return sql_relation(self.name)
         return self.name if self.name == sql_name(self.name.upper()) else backquoted(self.name)
 
     def remedy(self, records: Collection[RecordRange]) -> str:
@@ -81,11 +82,27 @@ class SkipSubject(NamedTuple):
         is_topic = self.kind == "TOPIC"
         alter = f"ALTER {self.kind} {string_literal(self.name) if is_topic else self.sql_name}"
         actor = "a user with Alter on the topic" if is_topic else f"the owner of the {self.kind.lower()}"
+        # The table of a source has its own schema.
+        is_listed = is_topic or "." not in self.name
+        listing = f" To list them: SELECT * FROM {SKIPPED_SCHEMA.lower()}.{self.sql_name};" if is_listed else ""
         return (
             f"To accept the omission, {actor} can run: {alter} SKIP UNREADABLE RECORDS ({', '.join(map(str, ranges))}); "
-            f"To skip all unreadable records: {alter} SET (ON_ERROR = 'SKIP'); "
-            f"To list them: SELECT * FROM {SKIPPED_SCHEMA.lower()}.{self.sql_name};"
+            f"To skip all unreadable records: {alter} SET (ON_ERROR = 'SKIP');{listing}"
         )
+
+
+class SkipDecisions(NamedTuple):
+    """The decisions about one stream, table or topic, for a reader of the topic with this `short_topic_id`."""
+
+    subject: SkipSubject
+    skips: Skips
+    topic_id: str
+
+    def allows(self, record: RawRecord) -> bool:
+        return self.skips.covers(self.topic_id, RecordRange(record.partition, record.offset, record.offset))
+
+    def remedy(self, record: RawRecord) -> str:
+        return self.subject.remedy([RecordRange(record.partition, record.offset, record.offset)])
 
 
 def short_topic_id(topic_id: str | None) -> str:

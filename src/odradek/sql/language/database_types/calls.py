@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple, TypeAlias
 
@@ -251,7 +251,7 @@ def type_of_call(node: FunctionCall, value: Value, warn_of_wider_type: Callable[
         (argument,) = node.arguments
         if (cast_name := _cast_type_name(argument, name)) is not None:
             name = cast_name
-        elif any(map(_may_be_narrower, walk(argument))):
+        elif any(map(_may_be_narrower, _result_parts(argument))):
             warn_of_wider_type()
     text = _CATALOG_NAMES.get(name, name) + "[]" * value.is_array
     return Value(cast_node(Literal(text, STRING, position=node.position), STRING), is_constant=True, is_varchar=False)
@@ -269,6 +269,15 @@ def _cast_type_name(node: Expression, engine_name: str) -> str | None:
         case Cast() if node.type != ArrayType(INTEGER):
             return engine_name
     return None
+
+
+def _result_parts(node: Expression) -> Iterator[Expression]:
+    """Yield the parts of an expression that can determine its type."""
+    if isinstance(node, Case):
+        results = [*(branch.result for branch in node.whens), node.default]
+        yield from (part for result in results if result is not None for part in _result_parts(result))
+    else:
+        yield from walk(node)
 
 
 def _may_be_narrower(node: Expression) -> bool:

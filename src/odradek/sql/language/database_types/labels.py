@@ -2,7 +2,8 @@
 
 A *label* is text that comes only from the query's constants and from numbers, such as the results of a CASE or `concat('INV-', id)`.
 MySQL gives it the collation of the client's connection. A source cannot know that, but the defaults all ignore case and accents. Labels
-that those collations compare alike get one of them, unless code points give the same result. Other labels need a warning.
+that those collations compare alike get one of them, unless code points give the same result. Other labels fail a new statement of the
+standard dialect, and otherwise get a warning.
 """
 
 from __future__ import annotations
@@ -35,11 +36,11 @@ _CAST_WARNING: Final = (
 )
 _DIVISION_WARNING: Final = (
     "MySQL's / keeps the fraction of two integers, but in this query 7 / 2 is 3. "
-    "Multiply the first operand by 1.0 to keep the fraction, or accept it with div(a, b) in the standard dialect."
+    "Multiply the first operand by 1.0 to keep the fraction, or write div(a, b) in the standard dialect to drop it."
 )
 _WIDER_TYPE_WARNING: Final = (
     "pg_typeof may differ from PostgreSQL here, because it cannot distinguish smallint from integer, or varchar from text, "
-    "in a column or a computed value."
+    "in a column or a computed value. Read the column's type from information_schema.columns, or cast the argument."
 )
 _STORAGE_WARNING: Final = (
     "The column {} has text that comes only from constants. MySQL would ignore its case and accents, but queries compare the stored "
@@ -176,12 +177,6 @@ class LabelRules:
     def note_integer_division(self) -> None:
         self._warn_once(_DIVISION_WARNING)
 
-    def reject_integer_division(self) -> None:
-        """For a new statement of the standard dialect. A stored one must still be bound, so the binder only notes the division."""
-        if _DIVISION_WARNING in self.warnings:
-            hint = "Multiply the first operand by 1.0 to keep the fraction, or write div(a, b) to drop it."
-            raise NotSupported("A query of MySQL's tables cannot divide two integers: 7 / 2 is 3.5 in MySQL, and 3 here.", hint=hint)
-
     def note_wider_type(self) -> None:
         self._warn_once(_WIDER_TYPE_WARNING)
 
@@ -202,6 +197,12 @@ class LabelRules:
                 'text that comes only from constants compares by code point. Apply lower() to ignore case, or add COLLATE "C" to accept it.'
             )
         return bool(differences) and not unsolved
+
+
+def reject_differences(warnings: Sequence[str]) -> None:
+    """For a new statement of the standard dialect. A stored one must still be bound, so the binder only notes each difference."""
+    if warnings:
+        raise NotSupported("The result could differ from that of the database.", hint=" ".join(warnings))
 
 
 def _samples(labels: Labels, *, is_ordering: bool) -> Iterator[Collection[str]]:

@@ -342,6 +342,10 @@ class StatementParser:
         what = "MATERIALIZED VIEW" if self._accept_view() else cursor.one_of("STREAM", "TABLE", "SYSTEM", "VIEW", "TYPE", "QUERY")
         if what == "SYSTEM":
             return ast.AlterSystem(cursor.string(), self._assigned_string())
+        if what == "TABLE" and cursor.peek(1).key == "." and (cursor.peek(3).key == "SKIP" or cursor.peek(4).key == "("):
+            schema = cursor.name()
+            cursor.expect(".")
+            return self._alter_skips("TABLE", f"{schema}.{cursor.name()}")
         if_exists = cursor.accept("IF", "EXISTS")
         name = cursor.name() if what in ("TYPE", "QUERY") else self._source_name()
         if what in ("TYPE", "QUERY") or cursor.at("OWNER"):

@@ -35,7 +35,8 @@ class Origin(NamedTuple):
 
 def finding_of(verdict: Verdict) -> Finding:
     """For a read that has finished waiting."""
-    return Finding(verdict.text, None if verdict.action is Action.WARN else INCOMPLETE)
+    is_only_stale = verdict.action is Action.WARN and verdict.subject is not Subject.TABLE
+    return Finding(verdict.text, None if is_only_stale else INCOMPLETE)
 
 
 @final

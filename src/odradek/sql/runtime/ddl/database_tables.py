@@ -65,7 +65,7 @@ def with_tables(catalog: Catalog, database: DatabaseSource, tables: Mapping[str,
                 table = _declared(database, definition)
                 if table.name in sources:
                     raise SqlError(name_taken(table.name))
-                sources[table.name] = table
+                sources[table.name] = table if old is None else replace(table, skips_errors=old.skips_errors, skipped=old.skipped)
                 continue
             except SqlError as error:
                 problem = problems[collection] = error.message.rstrip(".")

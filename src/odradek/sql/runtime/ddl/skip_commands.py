@@ -27,7 +27,7 @@ def alter_skips(statement: AlterSkips, catalog: Catalog, facts: Facts) -> Comman
     else:
         source = catalog.source(statement.name, statement.position)
         if source.skip_subject is None:
-            hint = "Its rows must equal those of its origin. Correct the record's key there, or skip the record in the view's input."
+            hint = "Its rows must equal those of its query. Skip the record in the view's input."
             raise NotSupported(f"The records of a {source.noun} cannot be skipped.", statement.position, hint)
         if skips_all is None:
             source = replace(source, skipped=_with_records(source.skipped, source.topic, statement, facts))

@@ -255,7 +255,7 @@ def _new_plan(statement: CreateView, clause: WithClause, catalog: Catalog, facts
         retention_ms=retention_ms,
         kept_key=kept_key,
         keeps_first_rules=may_have_state,
-        rejects_integer_division=is_new and facts.dialect.is_standard,
+        rejects_differences=is_new and facts.dialect.is_standard,
     )
     require_collations(view)
     if not may_have_state and facts.replanned is None:

@@ -135,7 +135,7 @@ class StoredTable:
 
     def _log_of(self, snapshot: TableSnapshot, state: Following) -> TableLog:
         writer = TableWriter(snapshot, partial(_stored, self.directory), self._formats, len(state.log_starts), self._indexes)
-        return TableLog(writer, state, self.save_if_due)
+        return TableLog(writer, state, self.save_if_due, self.facts.topic_id)
 
     def discard(self, reason: str, level: int = logging.INFO) -> None:
         """The caller has to open the table again."""

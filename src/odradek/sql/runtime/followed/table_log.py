@@ -25,6 +25,7 @@ from odradek.sql.engines.columnar import bulk_events
 from odradek.sql.engines.columnar.arrays import concatenated
 from odradek.sql.engines.columnar.checkpoints import Following
 from odradek.sql.engines.columnar.table_writer import TableWriter
+from odradek.sql.language.catalog.skips import short_topic_id
 
 # Records are decoded together up to about this size.
 _DECODED_BYTES: Final = 6 << 20
@@ -49,11 +50,11 @@ class TopicAccess:
 class TableLog:
     """One thread at a time may use it. The methods raise SqlError and ClientError, and keep the progress up to the error."""
 
-    def __init__(self, writer: TableWriter, state: Following, after_batch: Callable[[], None]) -> None:
+    def __init__(self, writer: TableWriter, state: Following, after_batch: Callable[[], None], topic_id: str) -> None:
         self.writer = writer
         self.state = state
         self._source = writer.snapshot.source
-        self.unreadable = UnreadableRecords(self._source.name, None)
+        self.unreadable = UnreadableRecords(self._source.name, None, self._source.skip_decisions(short_topic_id(topic_id)))
         self._after_batch = after_batch
 
     def positions(self, ends: Mapping[int, int]) -> dict[TopicPartition, LogPosition]:

@@ -15,7 +15,6 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import OdradekError
 from odradek.base.path_checks import path_exists
 from odradek.changes.view_status import ViewCondition, reason_of
-from odradek.client import TopicPartition
 from odradek.sql.engines.streaming.ordered_join import has_joined, has_ordered_join
 from odradek.sql.engines.streaming.preloading import awaited_tables
 from odradek.sql.errors import SqlError
@@ -49,7 +48,6 @@ from odradek.sql.runtime.server.settings import QUERIES_FILE
 from odradek.sql.runtime.server.state import Deployment
 from odradek.streams.assignment.task_id import HostInfo
 from odradek.streams.query.model import StoreUnavailable
-from odradek.streams.runtime.positions.offset_metadata import decode_offset_metadata
 from odradek.streams.runtime.state.state_directory import application_directory
 from odradek.streams.runtime.worker import Worker
 from odradek.streams.settings import StreamsSettings
@@ -468,12 +466,7 @@ class PersistentQueries:
 
     async def _await_held_records(self, runner: QueryRunner, pause: Callable[[], Awaitable[bool]]) -> None:
         """Wait until the query has joined the records that wait for a table now."""
-        application_id = runner.deployment.application_id
-
-        async def committed_values() -> dict[TopicPartition, dict[str, int]]:
-            offsets = (await self._services.cluster.admin.committed_offsets([application_id])).single()
-            return {partition: decode_offset_metadata(offset.metadata or "")[1] for partition, offset in offsets.items()}
-
+        committed_values = partial(self._services.cluster.committed_values, runner.deployment.application_id)
         before = current = await committed_values()
         while runner.is_active and not all(has_joined(values, current.get(partition, {})) for partition, values in before.items()):
             await pause()

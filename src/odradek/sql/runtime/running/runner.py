@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
+from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -14,7 +15,7 @@ from typing import Any, Final, TypeVar, final
 
 from odradek.base.backoff import Backoff, RestartDelays
 from odradek.base.errors import OdradekError
-from odradek.client import ClientError
+from odradek.client import ClientError, TopicPartition
 from odradek.client.consumer.newest_records import newest_records
 from odradek.services.upstream.table_watch import stored_warnings
 from odradek.sql.engines.streaming.processing_log import ProcessingFailure
@@ -23,13 +24,11 @@ from odradek.sql.engines.streaming.topology import RunnableQuery, build
 from odradek.sql.engines.unread_spans import OpenSpan, SkipControl, describe_spans
 from odradek.sql.engines.views.compute_task import UnfinishedLoad
 from odradek.sql.engines.views.key_change import KeyChanged, last_use_of_key_ms
-from odradek.sql.engines.views.problems import total_counts
 from odradek.sql.engines.views.publisher import ROWS
 from odradek.sql.engines.views.topology import RunnableView
 from odradek.sql.errors import IncompleteChange
 from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.language.catalog.model import Source
-from odradek.sql.language.catalog.plan import has_windows
 from odradek.sql.language.formats.codecs import Formats
 from odradek.sql.libraries import has_column_libraries
 from odradek.sql.runtime.circuits.election import EMBEDDED_CLIENT
@@ -191,6 +190,7 @@ class QueryRunner(Runner):
         self.view = None
         if isinstance(plan, ViewQueryPlan):
             self.view = ViewProgress(services.cluster, deployment.application_id, plan, skips.current_catalog)
+        self._task_faults: list[str] = []
         self._unread = None if (mark := failure_mark(deployment)) is None else UnreadInputs(services, deployment, mark, skips)
         self.time_account = None if self.view is None else TimeAccount(services.view_time)
         self._state_path: Path | None = None
@@ -332,25 +332,38 @@ class QueryRunner(Runner):
 
     async def refresh_unread(self) -> None:
         if self._unread is not None:
-            await self._unread.refresh()
+            self._unread.note_committed(await self._services.cluster.committed_values(self.deployment.application_id))
 
     async def update_warnings(self) -> None:
-        with suppress(ClientError, TimeoutError):
-            async with asyncio.timeout(_BUSY_S):
-                await self.refresh_unread()
+        table_topics = [] if self.running is None else self.running.query.app.topology().table_topics()
+        if self.view is None or table_topics:
+            with suppress(ClientError, TimeoutError):
+                async with asyncio.timeout(_BUSY_S):
+                    self._note_committed(await self._services.cluster.committed_values(self.deployment.application_id), table_topics)
         if self.view is not None:
             of_tasks = distinct_warnings(await self.call_unless_busy(Worker.status))
             self.warnings = await self.view.warnings(is_paused=self._is_held()) + of_tasks + self._retyped_inputs()
         elif self.running is not None:
             workers = await self.running.instance.status()
             self._has_late = self._has_late or "late" in dropped_by_reason(task for worker in workers for task in worker.tasks)
-            self._has_late = self._has_late or await self._has_late_mark()
+            self._task_faults = sorted({fault for worker in workers for fault in worker.faults})
             self.warnings = [*distinct_warnings(workers), *[LATE_RECORDS] * self._has_late]
         if self.running is not None and self.has_thread and str(self.running.query.app.settings.get("num.stream.threads", 1)) != "1":
             self.warnings.append(ONE_THREAD)
-        if self.running is not None and (topics := self.running.query.app.topology().table_topics()):
-            await self._read_missed_records(topics)
+        if table_topics:
             self.warnings += [one for one in self._missed if one not in self.warnings]
+
+    def _note_committed(self, committed: Mapping[TopicPartition, Mapping[str, int]], table_topics: list[str]) -> None:
+        """The committed offsets also cover the tasks of other servers, and earlier runs."""
+        if self._unread is not None:
+            self._unread.note_committed(committed)
+        if (mark := failure_mark(self.deployment)) is not None:
+            self._has_late = self._has_late or any(values.get(LATE_MARK_NAME) == mark.value for values in committed.values())
+        if table_topics:
+            total: Counter[str] = Counter()
+            for values in committed.values():
+                total.update(values)
+            self._missed = stored_warnings(table_topics, total)
 
     async def faults(self) -> list[Finding]:
         """What is known to make the query's result wrong or incomplete. Call `update_warnings` first."""
@@ -360,24 +373,9 @@ class QueryRunner(Runner):
             faults, counts = await self.view.faults({partition: values for local in of_workers for partition, values in local.items()})
             found += faults + [Finding(text, INCOMPLETE) for text in self._retyped_inputs()]
             missed = stored_warnings(self.deployment.query.plan.topics, counts)
-        return found + [Finding(text, INCOMPLETE) for text in (*self.unread_messages(), *missed, *[LATE_RECORDS] * self._has_late)]
-
-    async def _has_late_mark(self) -> bool:
-        """Whether the query has dropped a late record on another server or in an earlier run."""
-        mark = failure_mark(self.deployment)
-        if mark is not None and has_windows(self.deployment.query.plan.root):
-            with suppress(ClientError, TimeoutError):
-                async with asyncio.timeout(_BUSY_S):
-                    offsets = (await self._services.cluster.admin.committed_offsets([mark.group])).single()
-                    return mark.is_in((offset.metadata or "" for offset in offsets.values()), LATE_MARK_NAME)
-        return False
-
-    async def _read_missed_records(self, topics: list[str]) -> None:
-        """The committed offsets also cover the tasks of other servers."""
-        with suppress(ClientError, TimeoutError):
-            async with asyncio.timeout(_BUSY_S):
-                offsets = (await self._services.cluster.admin.committed_offsets([self.deployment.application_id])).single()
-                self._missed = stored_warnings(topics, total_counts(one.metadata or "" for one in offsets.values()))
+        return found + [
+            Finding(text, INCOMPLETE) for text in (*self.unread_messages(), *missed, *self._task_faults, *[LATE_RECORDS] * self._has_late)
+        ]
 
     async def _unless_stopped(self, work: Awaitable[None]) -> bool:
         """Return whether the work has finished before `stop` was called."""

@@ -12,7 +12,6 @@ from odradek.sql.language.catalog.plan import Read
 from odradek.sql.runtime.server.failure_marks import FailureMark
 from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.state import Deployment
-from odradek.streams.runtime.positions.offset_metadata import decode_offset_metadata
 
 
 @final
@@ -20,7 +19,7 @@ class UnreadInputs:
     """A reader's name has the query's `mark`, so its spans end when the query is replaced."""
 
     def __init__(self, services: Services, deployment: Deployment, mark: FailureMark, control: SkipControl) -> None:
-        self._services, self._control, self._group = services, control, deployment.application_id
+        self._services, self._control = services, control
         sources = [step.source for step in deployment.query.plan.root.walk() if isinstance(step, Read)]
         subjects = sorted({subject for source in sources if (subject := source.skip_subject) is not None})
         self._subjects = {f"{mark.value:x}.{index}": subject for index, subject in enumerate(subjects)}
@@ -41,10 +40,9 @@ class UnreadInputs:
             SpanWriter(self._control, values, reader, self._subjects[reader], record.partition).add(record.offset)
         return True
 
-    async def refresh(self) -> None:
-        """Learn of the records of other servers' tasks. Raises ClientError."""
-        offsets = (await self._services.cluster.admin.committed_offsets([self._group])).single()
-        self._committed = {partition: decode_offset_metadata(offset.metadata or "")[1] for partition, offset in offsets.items()}
+    def note_committed(self, values: Mapping[TopicPartition, Mapping[str, int]]) -> None:
+        """Learn of the records of other servers' tasks."""
+        self._committed = values
 
     def spans(self) -> list[OpenSpan]:
         tasks = [*self._committed.items(), *list(self._control.metadata.items())]

@@ -39,7 +39,7 @@ from odradek.sql.runtime.ddl.view_inputs import read_steps
 from odradek.sql.runtime.ddl.view_query import ViewQueryPlan
 from odradek.sql.runtime.running.view_delay import ViewDelay
 from odradek.sql.runtime.server.cluster import Cluster
-from odradek.streams.runtime.positions.offset_metadata import SKIPPED, decode_offset_metadata
+from odradek.streams.runtime.positions.offset_metadata import SKIPPED
 
 # Readers get a warning if a view may lack records that are older than this.
 BEHIND_S: Final = 30.0
@@ -209,7 +209,7 @@ class ViewProgress:
 
     async def has_errors(self) -> bool:
         """Whether the committed counts or a recreated topic make the result wrong."""
-        counts, spans = self._judged(await self._fetch_values())
+        counts, spans = self._judged(await self._cluster.committed_values(self._group))
         self.is_output_held = counts[HELD] > 0
         has_counted = any(count > 0 for count in error_counts(counts, self._plan.topics).values())
         return has_counted or bool(spans) or bool(await self._replaced_topics())
@@ -222,12 +222,8 @@ class ViewProgress:
         # If the command topic has a new id too, the whole cluster was restored or migrated.
         return changed if {*changed} <= {*self._plan.topics} else []
 
-    async def _fetch_values(self) -> dict[TopicPartition, dict[str, int]]:
-        offsets = (await self._cluster.admin.committed_offsets([self._group])).single()
-        return {partition: decode_offset_metadata(offset.metadata or "")[1] for partition, offset in offsets.items()}
-
     async def _read_committed_values(self) -> None:
-        self._committed_values = await self._fetch_values()
+        self._committed_values = await self._cluster.committed_values(self._group)
 
     def _counts(self, local: Mapping[TopicPartition, dict[str, int]]) -> Counter[str]:
         """This also updates `spans`."""

@@ -32,6 +32,7 @@ from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.runtime.server.errors import KafkaDenied, Unavailable
 from odradek.sql.runtime.server.settings import COMMAND_REPLICAS, COMMAND_TIMEOUT_MS, REGISTRY_URL, SERVICE_ID, SqlSettings
+from odradek.streams.runtime.positions.offset_metadata import decode_offset_metadata
 from odradek.streams.settings import StreamsSettings
 
 log = logging.getLogger("odradek.sql")
@@ -209,6 +210,11 @@ class Cluster:
 
     async def committed_offsets(self, group_id: str) -> dict[TopicPartition, int]:
         return {partition: one.offset for partition, one in (await self.admin.committed_offsets([group_id])).single().items()}
+
+    async def committed_values(self, group_id: str) -> dict[TopicPartition, dict[str, int]]:
+        """The named numbers in the metadata of a group's committed offsets."""
+        offsets = (await self.admin.committed_offsets([group_id])).single()
+        return {partition: decode_offset_metadata(offset.metadata or "")[1] for partition, offset in offsets.items()}
 
     async def member_client_ids(self, group_id: str) -> list[str]:
         """The client ids of a group's members."""

@@ -22,8 +22,8 @@ class FailureMark(NamedTuple):
     group: str
     value: int
 
-    def is_in(self, offset_metadata: Iterable[str], name: str = MARK_NAME) -> bool:
-        return any(decode_offset_metadata(text)[1].get(name) == self.value for text in offset_metadata)
+    def is_in(self, offset_metadata: Iterable[str]) -> bool:
+        return any(decode_offset_metadata(text)[1].get(MARK_NAME) == self.value for text in offset_metadata)
 
 
 def failure_mark(deployment: Deployment) -> FailureMark | None:

@@ -22,7 +22,7 @@ from odradek.config.settings import Settings
 from odradek.config.validators import OneOfAnyCase
 from odradek.config.value_text import given_text
 from odradek.sql.errors import SqlError
-from odradek.sql.faults import ALLOW_INCOMPLETE_SETTING, ALLOW_SHRINK_SETTING
+from odradek.sql.faults import ALLOW_INCOMPLETE_SETTING, ALLOW_MIXED_COMMITS_SETTING, ALLOW_SHRINK_SETTING
 from odradek.sql.language.dialect import (
     COLLATIONS_SETTING,
     DATE_ORDER_SETTING,
@@ -147,6 +147,9 @@ ADHOC_STRICT = boolean("ksql.query.adhoc.strict", False, "Whether an unreadable 
 ALLOW_INCOMPLETE = boolean(
     ALLOW_INCOMPLETE_SETTING, False, "Whether the standard dialect returns a result that is known to be wrong, with a warning."
 )
+ALLOW_MIXED_COMMITS = boolean(
+    ALLOW_MIXED_COMMITS_SETTING, False, "Whether the standard dialect combines relations that can be at different commits of one database."
+)
 ASSERT_TOPIC_MS = integer("ksql.assert.topic.default.timeout.ms", 1_000, "The default timeout of ASSERT TOPIC.", minimum=0)
 ASSERT_SCHEMA_MS = integer("ksql.assert.schema.default.timeout.ms", 1_000, "The default timeout of ASSERT SCHEMA.", minimum=0)
 SUBSTITUTION = boolean("ksql.variable.substitution.enable", True, "Whether ${name} is replaced.")
@@ -229,7 +232,7 @@ OVERRIDABLE: Final = frozenset(
     for one in (
         *(TABLE_SCANS, STREAM_PULLS, STANDBY_READS, PULL_TIMEOUT_MS, CATCH_UP_MS, ASSERT_TOPIC_MS, ASSERT_SCHEMA_MS, SUBSTITUTION),
         *(RANGE_SCANS, PULL_LIMITS, ADHOC_STRICT, ALLOW_INCOMPLETE, OWNER, OWN_WRITES, OWN_WRITES_TIMEOUT_MS, DEFAULT_COLLATION),
-        *(OWN_WRITES_POSITION, SESSION_POSITION, SMALL_TABLE_READS),
+        *(OWN_WRITES_POSITION, SESSION_POSITION, SMALL_TABLE_READS, ALLOW_MIXED_COMMITS),
         *PLANNING,
         *(one for one in _UNSUPPORTED if one.name.startswith("ksql.") and one.effect is REFUSED),
     )
@@ -329,6 +332,10 @@ class SqlSettings:
     def starts_at_latest(self) -> bool:
         """Whether a push query skips the existing records of a stream."""
         return self.streams["auto.offset.reset"] == "latest"
+
+    @property
+    def allows_mixed_commits(self) -> bool:
+        return self[ALLOW_MIXED_COMMITS] or not self.dialect.is_standard
 
     @property
     def persistent_start(self) -> str | None:

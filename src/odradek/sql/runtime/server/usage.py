@@ -9,6 +9,7 @@ from typing import Final
 from odradek.security.acl import AclOperation, ResourceKind
 from odradek.services.core.usage import COMPACTED, KEEPS_EVERYTHING, Role, Use
 from odradek.sql.language.catalog.databases import DatabaseSource
+from odradek.sql.language.syntax.sql_names import sql_label
 from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.state import Deployment, State, maintained_source
 from odradek.web.access.caller import Caller
@@ -40,7 +41,7 @@ def sql_usage(services: Services, cluster_id: str | None, caller: Caller) -> dic
 
 def _database_uses(database: DatabaseSource) -> Iterator[Use]:
     """Connect reports what the source's connector writes."""
-    user = f"source {database.name}"
+    user = f"source {sql_label(database.name)}"
     yield Use(name=database.catalog_topic, role=Role.STATE, user=user, settings=COMPACTED, partitions=1)
     yield Use(name=database.transaction_topic, role=Role.STATE, user=user)
     for table in database.tables.values():
@@ -55,7 +56,7 @@ def _query_uses(state: State, deployment: Deployment) -> Iterator[Use]:
         user = f"query {query.id}"
     else:
         source = state.catalog.sources[maintained_source(query)]
-        user = f"{'materialized view' if is_view else source.kind.lower()} {source.name}"
+        user = f"{'materialized view' if is_view else source.kind.lower()} {sql_label(source.name)}"
     yield Use(kind=ResourceKind.GROUP, name=deployment.application_id, role=Role.STATE, user=user)
     yield Use(name=f"{deployment.application_id}-", is_prefix=True, role=Role.STATE, user=user)
     for operation, topic in deployment.needs:

@@ -13,6 +13,7 @@ from odradek.sql.engines.streaming.properties import WithClause
 from odradek.sql.errors import NeedsOtherStatement, SqlError
 from odradek.sql.language.catalog.catalog import PersistentQuery
 from odradek.sql.language.catalog.references import map_references
+from odradek.sql.language.catalog.shown_names import ShownNames
 from odradek.sql.language.syntax import statements as s
 from odradek.sql.language.syntax.expressions import Literal
 from odradek.sql.language.syntax.formatting import quoted_if_needed, string_literal
@@ -95,11 +96,17 @@ class _Planner:
         notes += [f"the query of {name} was terminated, or is another user's; apply does not start it" for name in terminated]
         footprint = self._trial.footprint()
         footprint.owned |= self._created_topics
+        statements = [one.statement for one in (*self._wanted.values(), *self._existing.values())]
+        names = ShownNames(lambda: self._trial.visible.catalog, statements, "\n".join(self._folder.files.values()))
+        for error in errors:
+            names.in_error(error)
+        for step in self._steps:
+            step.costs = list(map(names.in_text, step.costs))
         problems = [(one.message, one.hint, isinstance(one, InvalidDefinition)) for one in errors]
         return FolderPlan(
             steps=[] if errors else self._steps,
             problems=problems,
-            notes=[*self._notes, *notes],
+            notes=list(map(names.in_text, [*self._notes, *notes])),
             footprint=footprint,
             owner_lacks_acls=bool(errors) and self._owner_lacks_acls,
             queries=self._queries,

@@ -24,6 +24,7 @@ from odradek.sql.language.formats.codecs import Formats
 from odradek.sql.language.formats.registered_formats import FORMAT_NAMES
 from odradek.sql.language.formats.registry import SchemaRegistry
 from odradek.sql.language.formats.spec import FormatSpec
+from odradek.sql.language.syntax.sql_names import sql_label
 from odradek.sql.language.syntax.statements import Statement
 from odradek.sql.language.types import schema as sql_schema
 from odradek.sql.language.types.sql_types import HEADERS_TYPE
@@ -229,7 +230,7 @@ class Trial:
         readers: dict[str, list[str]] = {}
         for topic, name in sorted(uses):
             if sees(topic):
-                readers.setdefault(topic, []).append(name if visible.noun(name) else "another user's definition")
+                readers.setdefault(topic, []).append(sql_label(name) if visible.noun(name) else "another user's definition")
         sinks = {one.topic for one in catalog.sources.values() if one.is_derived and sees(one.topic)}
         owned = sinks | set(filter(sees, [self.services.processing_log.topic, *self.topics]))
         # A source that the plan drops takes its connector and topics with it, so they are not the folder's to prune either.

@@ -657,7 +657,8 @@ class Backend:
                 self.notify(notice, is_warning=False)
         if isinstance(statement, _READ_ONLY):
             return await self._after_own_writes(partial(self._read, statement))
-        answer = await self._change(statement)
+        async with self._session.showing_names(statement):
+            answer = await self._change(statement)
         if (
             isinstance(statement, statements.CreateView)
             and self._needs_complete_views

@@ -13,6 +13,7 @@ from typing import Final, final
 
 from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.model import CREATE_PLAIN_TABLE, Source
+from odradek.sql.language.database_types.labels import reject_differences
 from odradek.sql.language.syntax.cursor import Cursor
 from odradek.sql.language.syntax.formatting import string_literal
 from odradek.sql.language.syntax.statements import CreateAsSelect, QueryStatement
@@ -136,6 +137,8 @@ class PlainTables:
         comment = await session.permissions.thread.run(inputs_comment, statement.query, session.catalog, environment)
         comment += await session.permissions.thread.run(types_comment, statement.query, session.catalog, environment)
         of_labels = await session.permissions.thread.run(label_warnings, statement.query, session.catalog, environment)
+        if session.settings.dialect.is_standard:
+            reject_differences(of_labels)
         async with session.interruptible(), await read(QueryStatement(statement.query)) as rows:
             columns = ", ".join(f"{_quoted(column.standard_name)} {_table_type(column)}" for column in rows.columns)
             warnings = await self._declare(statement.name, columns, has_key=False, comment=comment)

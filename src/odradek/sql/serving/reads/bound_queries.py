@@ -10,6 +10,7 @@ from odradek.sql.language.binder import tree
 from odradek.sql.language.binder.column_uses import column_uses
 from odradek.sql.language.binder.queries import Binder
 from odradek.sql.language.catalog.model import PSEUDO_NAMES, ROWTIME, WINDOW_COLUMNS, Source, Upstream
+from odradek.sql.language.database_types.labels import reject_differences
 from odradek.sql.language.functions.registry import Functions
 from odradek.sql.language.rows.source_rows import query_columns
 from odradek.sql.language.syntax.fingerprints import is_identical
@@ -68,7 +69,7 @@ def bind_query(
     try:
         bound = binder.bind(query)
         if functions.dialect.is_standard:
-            binder.labels.reject_integer_division()
+            reject_differences(binder.labels.warnings)
         return BoundQuery(bound, binder.scans, binder.labels.warnings, binder.labels.comparison_count > 0)
     finally:
         for scan in binder.scans:

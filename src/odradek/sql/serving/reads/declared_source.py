@@ -29,8 +29,8 @@ from odradek.sql.engines.columnar.table_writer import TableWriter
 from odradek.sql.errors import FormatError
 from odradek.sql.language.catalog import model
 from odradek.sql.language.formats.codecs import Formats
-from odradek.sql.language.formats.key_ambiguity import UNCHECKED
 from odradek.sql.language.functions.values import hashable
+from odradek.sql.language.rows.change_rows import ChangeRows
 from odradek.sql.language.rows.partial_rows import partial_reader
 from odradek.sql.language.rows.source_rows import key_reader, query_columns, record_reader, source_columns, warning_reader
 from odradek.sql.language.types.sql_types import Row
@@ -179,10 +179,10 @@ class DeclaredSource:
     def _omissions(self, bounds: Bounds) -> Omissions | None:
         """Call this after `Topics.ranges`."""
         source = self._source
-        if (subject := source.skip_subject) is None:
+        if (decisions := source.skip_decisions(self._topics.short_id(source.topic))) is None:
             return None
         open_part = partial(partial_reader, source, self._formats)
-        return Omissions(subject, source.skips, self._topics.short_id(source.topic), self._run, bounds, self.columns, open_part)
+        return Omissions(decisions, self._run, bounds, self.columns, open_part)
 
     def _skip(self, omissions: Omissions | None, record: ConsumerRecord, reason: str) -> None:
         assert omissions is not None, "every stream can skip records"
@@ -191,23 +191,28 @@ class DeclaredSource:
 
     def skipped_records(self, bounds: Bounds) -> Iterator[list[SkippedRecord]]:
         """Yield the records that a query of all columns cannot read. Call this only if `can_skip` is set."""
-        source, ranges = self._source, self._topics.ranges(self._source.topic, bounds)
-        read, read_key, omissions = record_reader(source, self._formats), key_reader(source, self._formats), self._omissions(bounds)
+        ranges = self._topics.ranges(self._source.topic, bounds)
+        check, omissions = self._record_check(), self._omissions(bounds)
         assert omissions is not None
         for records in self._topics.records(ranges, bounds.timestamps):
             found = []
             for record in records:
                 try:
-                    read(record)
-                    if source.kind == "TABLE":
-                        _table_key(read_key, record)
+                    check(record)
                 except FormatError as error:
                     found.append(SkippedRecord(record, error.message, omissions.is_accepted(record)))
             yield found
 
+    def _record_check(self) -> Callable[[ConsumerRecord], object]:
+        """The function raises FormatError for an unreadable record."""
+        source = self._source
+        if source.value_format.is_debezium:
+            return ChangeRows(source, self._formats, (), lambda record, error: None).read
+        read, read_key = record_reader(source, self._formats), key_reader(source, self._formats)
+        return (lambda record: (read(record), _table_key(read_key, record))) if source.kind == "TABLE" else read
+
     def _warn_of_key(self, record: ConsumerRecord, reason: str) -> None:
-        if reason != UNCHECKED:
-            self._run.check_fault(f"A key of {self._source.name} was read as a binary number: {location(record)}. {reason}")
+        self._run.check_fault(f"A key of {self._source.name} was read as a binary number: {location(record)}. {reason}")
         self._run.report(f"Keys of {self._source.name} that were read as binary numbers, which may be wrong", location(record), reason)
 
     def _table_records(self, ranges: Ranges) -> Iterator[list[ConsumerRecord]]:
@@ -255,7 +260,7 @@ class DeclaredSource:
         starts = {partition.partition: offsets.first for partition, offsets in ranges.items()}
         empty = TableSnapshot(TableLayout(source, names), [], Progress(offsets=starts, record_ends=starts))
         writer = TableWriter(empty, self._copies.store, self._formats, partition_count)
-        unreadable = UnreadableRecords(source.name, self._run)
+        unreadable = UnreadableRecords(source.name, self._run, self._omissions(Bounds()))
         for records in self._table_records(ranges):
             writer.apply(records, unreadable)
         rows = writer.commit()

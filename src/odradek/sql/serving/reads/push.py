@@ -149,8 +149,11 @@ class _Input:
 
     @property
     def warnings(self) -> list[str]:
-        context = self._local.task.context
-        return [*context.warnings, *[LATE_RECORDS] * any(reason == "late" for _, reason in context.dropped)]
+        return self._local.task.context.warnings
+
+    @property
+    def has_dropped_late_records(self) -> bool:
+        return any(reason == "late" for _, reason in self._local.task.context.dropped)
 
     def _finished(self) -> set[TopicPartition]:
         positions = self._consumer.positions()
@@ -288,6 +291,8 @@ class PushQuery:
                         while self._failures:
                             self._on_failure(self._failures.popleft())
                     self.rows.warnings += [one for one in source.warnings if one not in self.rows.warnings]
+                    if source.has_dropped_late_records:
+                        self.rows.report([Finding(LATE_RECORDS, INCOMPLETE)])
                     rows, self._pending = self._pending[:left], []
                     if rows or clock() - quiet_since_s >= IDLE_S:
                         left = None if left is None else left - len(rows)

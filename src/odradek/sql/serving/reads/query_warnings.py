@@ -40,7 +40,7 @@ _HIDDEN: Final = "The result may be incomplete or outdated: a query that feeds i
 _HIDDEN_SOURCE: Final = "The result may be incomplete or outdated: a topic that feeds it is behind its database. Ask the owner of the view."
 _APART: Final = (
     "The result may combine different commits of a database: {} does not advance together with the statement's other tables and views. "
-    "To read one commit, use only one source's tables and the views that read nothing else."
+    "To read one commit, use only one source's tables and the views that read nothing else, or one view with CONSISTENCY = 'TRANSACTION'."
 )
 _PAUSED: Final = "the view is paused, so its rows may be outdated."
 
@@ -177,7 +177,7 @@ class QueryWarnings:
         return found + [reads_all(caller, [origin.topic]) for origin in self._origins_of(sources)]
 
     def of_combination(self, sources: Sequence[str], undeclared_topics: Collection[str]) -> list[str]:
-        """Warn if a statement reads one database through several relations, and one of them advances independently.
+        """Report if a statement reads one database through several relations, and one of them advances independently.
 
         Call `of_origins` first, which finds the connectors of the topics.
         """
@@ -265,6 +265,8 @@ class QueryWarnings:
             if (runner := self._queries.runners.get(query_id)) is None:
                 continue
             faults = await runner.faults()
+            if runner.view is not None and (plan_fault := view_plan_of(runner.deployment.query).plan_warning):
+                faults.append(Finding(plan_fault, INCOMPLETE))
             # A view counts its failures, so that they can end. Any other query has lost those rows for good.
             if faults or runner.view is None:
                 for example in self._services.processing_log.examples(query_id):

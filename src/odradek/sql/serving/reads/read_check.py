@@ -7,7 +7,7 @@ from functools import partial
 from typing import Final, final
 
 from odradek.sql.errors import SqlError
-from odradek.sql.faults import Finding, reject_faults
+from odradek.sql.faults import Finding, mixed_commits, reject_faults
 from odradek.sql.results import Rows
 from odradek.sql.runtime.circuits.circuit import ReturnDeadline
 from odradek.sql.runtime.server.permissions import Reads
@@ -39,6 +39,7 @@ class ReadCheck:
         self._caller = reads.permissions.caller
         self._needs_latest = settings[CATCH_UP_MS] > 0 or settings[OWN_WRITES]
         self._needs_own_writes = settings[OWN_WRITES]
+        self._allows_mixed_commits = settings.allows_mixed_commits
         self._found: list[Finding] = []
         # After `attach`, the warnings that any read of these sources would get now. None if there is a fault, or this read had to wait.
         self.lasting_warnings: list[str] | None = None
@@ -95,7 +96,8 @@ class ReadCheck:
         of_queries = self._warnings.of_sources(self._sources, self._caller)
         current = await self._current(is_push=rows.is_push)
         if not rows.is_push:
-            of_queries += self._warnings.of_combination(self._sources, self._reads.undeclared)
+            apart = self._warnings.of_combination(self._sources, self._reads.undeclared)
+            current += [mixed_commits(text, is_allowed=self._allows_mixed_commits) for text in apart]
         # The tasks of a query also report the status of their sources, but later.
         found = [finding for finding in current if self.rejects_faults or not any(finding.text in text for text in of_queries)]
         rows.report([*map(Finding, of_queries), *found])

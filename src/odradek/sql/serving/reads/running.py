@@ -172,6 +172,7 @@ class _RunningQuery:
 
     def plan(self) -> tuple[Column, ...]:
         planned = self._context.planned or self._planned_with_topics()
+        self._run.has_star = any(map(_is_star, nodes_of(planned.query)))
         while True:
             self._plan_count += 1
             self._run.reset()
@@ -185,7 +186,6 @@ class _RunningQuery:
             except SqlError as error:
                 if self._plan_count > RESTARTS_MAX or not self._search(error, program):
                     raise
-        self._run.has_star = any(map(_is_star, nodes_of(planned.query)))
         may_stop_early = _stops_at_limit(self._query)
         self._execution = Execution(translated, program, self._context.spill_bytes, may_stop_early=may_stop_early, user=self._context.user)
         if self._query.limit != 0:

@@ -17,7 +17,7 @@ from odradek.sql.engines.columnar.table_layout import ALL_KEYS
 from odradek.sql.engines.columnar.table_snapshot import Progress, TableSnapshot
 from odradek.sql.engines.columnar.view_layout import ViewLayout
 from odradek.sql.errors import SqlError
-from odradek.sql.faults import INCOMPLETE, Finding, IncompleteResult
+from odradek.sql.faults import INCOMPLETE, Finding, IncompleteResult, mixed_commits
 from odradek.sql.language.catalog.databases import DatabaseSource
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.runtime.circuits.circuit import Circuit, ReturnDeadline
@@ -136,7 +136,8 @@ class StatementTables:
                 if not unstorable:
                     raise
                 reads = [read for read in reads if read.table.name not in unstorable]
-                self._warn(list(map(unstorable_finding, unstorable)))
+                is_allowed = self._settings.allows_mixed_commits
+                self._warn([mixed_commits(unstorable_text(name), is_allowed=is_allowed) for name in unstorable])
 
     async def _choose(self, follower: SourceFollower, database: DatabaseSource, reads: Sequence[TableRead]) -> None:
         """The watch reports a table that is not ready, which only a statement that accepts an incomplete result gets to read."""
@@ -175,7 +176,9 @@ class StatementTables:
         text = f"The view {name} shows an earlier commit, because {reason}."
         if self._settings[OWN_WRITES]:
             raise IncompleteResult(f"The query cannot include the latest writes. {text}")
-        if not (is_alone and self._warnings.is_stopped(name)):
+        if not is_alone:
+            self._warn([mixed_commits(text, is_allowed=self._settings.allows_mixed_commits)])
+        elif not self._warnings.is_stopped(name):
             self._warn([Finding(text)])
 
     async def _version(
@@ -240,8 +243,8 @@ class StatementTables:
         return database.staleness_limit_ms, min(database.staleness_limit_ms / 1_000, WAIT_S_MAX)
 
 
-def unstorable_finding(name: str) -> Finding:
-    return Finding(f"{name} has a value that its copy cannot store, so it is read from its topic, and may show a part of a transaction.")
+def unstorable_text(name: str) -> str:
+    return f"{name} has a value that its copy cannot store, so it is read from its topic, and may show a part of a transaction."
 
 
 def _pinned(pin: Pin, wanted: Wanted) -> Version:

@@ -13,7 +13,7 @@ from typing import final
 
 from odradek.client import BufferFull, Delivery
 from odradek.security.acl import AclOperation
-from odradek.sql.answers import Entity, answer_of
+from odradek.sql.answers import DIALECT_KEY, Entity, answer_of
 from odradek.sql.engines.streaming.environment import TopicInfo
 from odradek.sql.engines.streaming.insert_values import InsertRecord, insert_records, writable_source
 from odradek.sql.errors import SqlError
@@ -21,6 +21,7 @@ from odradek.sql.language.binder.names import matching
 from odradek.sql.language.catalog.catalog import Catalog
 from odradek.sql.language.catalog.databases import DatabaseSource
 from odradek.sql.language.catalog.model import Source
+from odradek.sql.language.catalog.shown_names import ShownNames
 from odradek.sql.language.syntax import statements as s
 from odradek.sql.language.syntax.formatting import format_statement
 from odradek.sql.language.syntax.parser import parse_statement
@@ -226,8 +227,9 @@ class EngineSession:
 
     async def columns_of(self, statement: s.Statement) -> tuple[Column, ...] | None:
         if isinstance(statement, s.QueryStatement):
-            with self.activity.new_query(statement, self.permissions.caller, self.registered), as_sql_errors():
-                return await self._parts.clients.columns(self._query(statement), self.settings, Reads(self.permissions), settles=True)
+            async with self.showing_names(statement):
+                with self.activity.new_query(statement, self.permissions.caller, self.registered), as_sql_errors():
+                    return await self._parts.clients.columns(self._query(statement), self.settings, Reads(self.permissions), settles=True)
         if not isinstance(statement, s.Show | s.Describe | s.Explain | s.Print):
             return None
         result = await self.execute(statement)
@@ -247,8 +249,29 @@ class EngineSession:
                     query.keep(result)
                 return result
         except SqlError as error:
-            await self.permissions.thread.parse(statement.text, self.permissions.note_hidden, statement, error)
+            await self.permissions.thread.parse(statement.text, self._report_failure, statement, error)
             raise
+
+    def shown_names(self, statement: s.Statement) -> ShownNames | None:
+        """None in ksqlDB's dialect, which shows the stored names."""
+        return ShownNames(lambda: self.catalog, [statement], statement.text) if self.settings.dialect.is_standard else None
+
+    @asynccontextmanager
+    async def showing_names(self, statement: s.Statement) -> AsyncIterator[None]:
+        """For the errors of work on a statement outside `execute`."""
+        try:
+            yield
+        except SqlError as error:
+            await self.permissions.thread.parse(statement.text, self._show_names, statement, error)
+            raise
+
+    def _show_names(self, statement: s.Statement, error: SqlError) -> None:
+        if (names := self.shown_names(statement)) is not None:
+            names.in_error(error)
+
+    def _report_failure(self, statement: s.Statement, error: SqlError) -> None:
+        self.permissions.note_hidden(statement, error)
+        self._show_names(statement, error)
 
     async def defer(self, statement: s.Statement, definitions: Definitions, description: str | None) -> Answer:
         """Check a definition, and keep it for the commit."""
@@ -260,10 +283,11 @@ class EngineSession:
             await self._await_migrations(statement)
             outcome = await definitions.add(change, description or f"{tag} {unfolded(getattr(statement, 'name', ''))}")
         except SqlError as error:
-            await self.permissions.thread.parse(text, self.permissions.note_hidden, statement, error)
+            await self.permissions.thread.parse(text, self._report_failure, statement, error)
             raise
         assert outcome.command is not None
-        return Answer(tag=tag, message=outcome.command.warning or "", warnings=list(outcome.command.notices))
+        shown = str if (names := self.shown_names(statement)) is None else names.in_text
+        return Answer(tag=tag, message=shown(outcome.command.warning or ""), warnings=list(map(shown, outcome.command.notices)))
 
     async def _await_migrations(self, statement: s.Statement) -> None:
         """A session that reads its own writes can use a new table or column in a view."""
@@ -325,6 +349,8 @@ class EngineSession:
             entity = await self._entity(statement, text, settings)
         if entity is not None:
             entity = {"@type": entity["@type"], "statementText": masked(text), "warnings": [], **entity}
+            if (names := self.shown_names(statement)) is not None:
+                entity = names.in_entity(entity) | {DIALECT_KEY: "standard"}
         return answer_of(_tag(statement, text), entity)
 
     async def _select(self, statement: s.QueryStatement, settings: SqlSettings) -> Rows:
@@ -337,7 +363,7 @@ class EngineSession:
             on_progress=self.on_progress,
             now_us=self.now_us(),
         )
-        rows.dialect = settings.dialect
+        rows.dialect, rows.shown_names = settings.dialect, self.shown_names(statement)
         if settings[TIME_ZONE] != settings.dialect.zone_name:
             rows.warnings.append(f"{TIME_ZONE.name} has no effect, because ksqlDB's dialect uses UTC. Set {DIALECT.name} to standard.")
         return rows
@@ -580,6 +606,7 @@ class EngineSession:
             except SqlError as error:
                 if statement is not None:
                     await permissions.thread.parse(piece.text, permissions.note_hidden, statement, error)
+                    await permissions.thread.parse(piece.text, trial._show_names, statement, error)
                 raise StatementFailed(error, piece.text) from error
 
 

@@ -7,6 +7,7 @@ from hashlib import blake2b
 from typing import NamedTuple
 
 from odradek.sql.language.catalog.model import Source
+from odradek.sql.language.catalog.skips import Skips
 from odradek.sql.language.types.schema import Column, Schema
 from odradek.sql.serving.reads.followers.current_rows import catch_up_with_commands
 from odradek.sql.serving.sessions.engine import Engine
@@ -18,6 +19,8 @@ class Generation(NamedTuple):
     application_id: str = ""
     # The end offsets with which a table of CREATE SOURCE last became ready. None during a snapshot or a repair.
     ready_offsets: tuple[int, ...] | None = ()
+    # Sources that differ only in their skipped records are equal.
+    skips: Skips = Skips()
 
     @property
     def is_ready(self) -> bool:
@@ -40,9 +43,9 @@ def current_generation(engine: Engine, name: str) -> Generation | None:
         if catalog is None:
             return None
         table = catalog.table(source.upstream.collection)
-        return Generation(source, ready_offsets=None if table is None else table.offsets_for(None))
+        return Generation(source, ready_offsets=None if table is None else table.offsets_for(None), skips=source.skips)
     query = state.catalog.materializing(name)
-    return Generation(source, "" if query is None else state.deployments[query.id].application_id)
+    return Generation(source, "" if query is None else state.deployments[query.id].application_id, skips=source.skips)
 
 
 async def confirmed_generation(engine: Engine, source: Source) -> Generation | None:

@@ -21,8 +21,9 @@ from odradek.client import ClientError, TopicPartition
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.sql.engines.columnar.column_copy import UnstorableValue
 from odradek.sql.errors import SqlError
-from odradek.sql.faults import Finding
+from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.json_values import encode, row_to_json
+from odradek.sql.language.catalog.skips import short_topic_id
 from odradek.sql.language.dialect import DIALECT_SETTING
 from odradek.sql.language.syntax.queries import AllColumns, Select, SourceRef
 from odradek.sql.language.types.sql_types import Row
@@ -36,7 +37,7 @@ from odradek.sql.serving.reads.followers.followed_rows import FollowedRows, open
 from odradek.sql.serving.reads.followers.following import PARTITIONS_CHECK_S
 from odradek.sql.serving.reads.followers.published_rows import stable_ends
 from odradek.sql.serving.reads.push import IDLE_S
-from odradek.sql.serving.reads.statement_tables import unstorable_finding
+from odradek.sql.serving.reads.statement_tables import unstorable_text
 from odradek.sql.serving.sessions.engine import Engine
 from odradek.sql.serving.subscriptions.change_log import ChangeLog, Point
 from odradek.sql.serving.subscriptions.generation import Generation, confirmed_generation, current_generation
@@ -194,6 +195,7 @@ class SharedReader:
         self._partitions = sorted(await cluster.existing_partitions([source.topic], lambda topic: False))
         self._topic_findings = await cluster.table_findings([source], self._partitions)
         topic_id = (await cluster.topic_ids([source.topic])).get(source.topic, "")
+        rows.topic_id = short_topic_id(topic_id)
         self._fingerprint = self.generation.fingerprint(topic_id, self.columns)
         bytes_max = self._services.settings[PUSH_STATE_BYTES]
         async with self._open_commits() as self._commits:
@@ -215,7 +217,7 @@ class SharedReader:
                 async with TableCommits(services, source, self._partitions, decoder, limit).running() as commits:
                     yield commits
                 return
-            findings.append(unstorable_finding(source.name))
+            findings.append(Finding(unstorable_text(source.name), INCOMPLETE))
         is_view = source.view is not None
         published = await self._engine.client_queries.current_rows.of_view(source, self._partitions, limit) if is_view else None
         async with open_topic(services.cluster.new_consumer(extra=_READING), self._partitions) as topic:

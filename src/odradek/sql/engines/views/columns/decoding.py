@@ -19,7 +19,7 @@ from odradek.sql.language.formats.codecs import Formats
 from odradek.sql.language.rows.source_rows import timestamp_converter
 from odradek.sql.language.types.sql_types import BIGINT
 from odradek.streams.records import RawRecord
-from odradek.tables.rounded_numbers import has_only_exact_doubles, has_rounded_numbers
+from odradek.tables.rounded_numbers import may_have_rounded
 
 _METADATA: Final = {"ROWTIME": attrgetter("timestamp_ms"), "ROWPARTITION": attrgetter("partition"), "ROWOFFSET": attrgetter("offset")}
 
@@ -44,7 +44,7 @@ def open_decoder(step: ReadStep, formats: Formats) -> SourceDecoder | None:
 
 def _unless_rounded(decode: Callable[[pa.Array], list[pa.Array] | None], values: pa.Array) -> list[pa.Array] | None:
     arrays = decode(values)
-    return None if arrays is None or has_rounded_numbers(values) or not all(map(has_only_exact_doubles, arrays)) else arrays
+    return None if arrays is None or may_have_rounded(values, arrays) else arrays
 
 
 def _supported_names(source: Source) -> set[str]:

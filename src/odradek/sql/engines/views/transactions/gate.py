@@ -14,7 +14,7 @@ from odradek.sql.engines.views.encoding import END, pack, pack_all, row_decoder,
 from odradek.sql.engines.views.exchange import View
 from odradek.sql.engines.views.operators.result import Publish
 from odradek.sql.engines.views.plan import ReadStep, TransactionLog
-from odradek.sql.engines.views.problems import NO_COMMIT_YET, note_waiting
+from odradek.sql.engines.views.problems import NO_COMMIT_YET, UNMARKED, note_waiting
 from odradek.sql.engines.views.state import TaskSection, ViewState
 from odradek.sql.language.types.sql_types import Row
 from odradek.streams.processors.node import NodeContext
@@ -28,10 +28,6 @@ _WARNING_AFTER_MS: Final = 5_000
 STEP_BYTES: Final = 4 << 20
 _ROW_OVERHEAD_BYTES: Final = 500
 _PAGE_ROWS: Final = 64
-_UNMARKED: Final = (
-    "The newest changes have no transaction metadata, so the view may show a part of a transaction. "
-    "Set the connector's provide.transaction.metadata=true."
-)
 _decode_events: Final = typed_decoder(list[Events])
 _decode_boundaries: Final = typed_decoder(list[Boundary])
 
@@ -132,7 +128,7 @@ class Gate:
         if self._waiting_since_ms is None or (oldest != self._oldest and sequencer.is_exact):
             self._waiting_since_ms = now_ms
         self._oldest, waited_ms = oldest, now_ms - self._waiting_since_ms
-        warning = _UNMARKED if arrived.unmarked_ms > arrived.boundary_ms else ""
+        warning = UNMARKED if arrived.unmarked_ms > arrived.boundary_ms else ""
         if self._poll is not None:
             self._poll.cancel()
         if not is_waiting:

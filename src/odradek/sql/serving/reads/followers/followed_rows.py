@@ -25,7 +25,6 @@ from odradek.sql.language.binder.semantics import semantics_of
 from odradek.sql.language.catalog.model import PSEUDO_COLUMNS, Source
 from odradek.sql.language.codegen.writer import failing
 from odradek.sql.language.formats.codecs import Formats
-from odradek.sql.language.formats.key_ambiguity import UNCHECKED
 from odradek.sql.language.formats.key_checks import AMBIGUOUS_KEYS
 from odradek.sql.language.functions.registry import Functions
 from odradek.sql.language.rows.change_rows import ChangeRow, ChangeRows
@@ -67,6 +66,8 @@ class FollowedRows:
     def __init__(
         self, select: Select, source: Source, formats: Formats, functions: Functions, report: Callable[[Sequence[Finding]], None]
     ) -> None:
+        # The `short_topic_id`. The caller sets it before the first record.
+        self.topic_id = ""
         self._source = source
         self._report = report
         self._problems: set[str] = set()
@@ -119,10 +120,17 @@ class FollowedRows:
         try:
             key, row, stamp, tag = self._read_change(record)
         except FormatError as error:
-            self.warn_once("At least one record could not be processed", error.message)
+            self._report_unreadable(record, error.message)
             return None
         row = row and self._as_stored(row)
         return key, self._project(row) if row and (self._matches is None or self._matches(row)) else None, stamp, tag
+
+    def _report_unreadable(self, record: ConsumerRecord, reason: str) -> None:
+        if (decisions := self._source.skip_decisions(self.topic_id)) is not None:
+            if decisions.allows(record):
+                return
+            reason = f"{reason.rstrip('.')} (partition {record.partition}, offset {record.offset}). {decisions.remedy(record)}"
+        self.warn_once("At least one record could not be processed", reason)
 
     def _read_change(self, record: ConsumerRecord) -> ChangeRow:
         if self._captured is not None:
@@ -170,7 +178,7 @@ class FollowedRows:
             self._report([Finding(f"{what}: {detail}", sqlstate)])
 
     def _on_ambiguous_key(self, _: object, reason: str) -> None:
-        self.warn_once(AMBIGUOUS_KEYS, reason, None if reason == UNCHECKED else INCOMPLETE)
+        self.warn_once(AMBIGUOUS_KEYS, reason)
 
     def _on_error(self, message: str, cause: BaseException, row: Row) -> None:
         self.warn_once("An expression may be wrong or NULL", message, None if isinstance(cause, Warning) else INCOMPLETE)

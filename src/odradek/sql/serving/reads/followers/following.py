@@ -19,6 +19,7 @@ from odradek.sql.engines.streaming.queries import plan_source_table
 from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.catalog import Catalog
 from odradek.sql.language.catalog.model import Source
+from odradek.sql.language.catalog.skips import short_topic_id
 from odradek.sql.language.functions.registry import Functions
 from odradek.sql.language.rows.change_rows import ChangeRow
 from odradek.sql.language.syntax.expressions import ColumnRef
@@ -96,6 +97,7 @@ class Follower:
     async def _changes(self) -> AsyncGenerator[list[Row]]:
         cluster, settings = self._services.cluster, self._settings
         partitions = await cluster.existing_partitions([self._source.topic], self._permissions.sees_topic)
+        self._followed.topic_id = short_topic_id((await cluster.topic_ids([self._source.topic])).get(self._source.topic))
         self.rows.report(await cluster.table_findings([self._source], partitions))
         # These come first, because they must not include a change after the end of the snapshot.
         published = await self._published_rows(sorted(partitions))
