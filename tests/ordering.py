@@ -28,6 +28,7 @@ LONG_FILES = (
     "tests/sql/serving/sessions/test_materialized_views.py",
     "tests/sql/serving/sessions/test_query_defaults.py",
     "tests/sql/serving/subscriptions/test_histories.py",
+    "tests/sql/standard/test_generated_pipelines.py",
     "tests/system/backup/",
     "tests/system/default_programs/",
     "tests/system/deployment/",

@@ -26,6 +26,7 @@ KILL_FILES = (
     "tests/registry/test_killed_registry.py",
     "tests/sql/serving/sessions/test_engine_failures.py",
     "tests/sql/serving/sessions/test_query_defaults.py",
+    "tests/sql/standard/test_generated_pipelines.py",
 )
 # These are selected by name, without their variants for Apache Kafka.
 UNMARKED_KILL_TESTS = (

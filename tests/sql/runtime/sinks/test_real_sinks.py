@@ -69,7 +69,7 @@ def test_sink_of_a_view_waits_for_an_unreadable_record_until_its_omission_is_acc
     send(b'{"page": "/", "n": 1}')
     await_copy(1)
     send(b'{"page": "/', b'{"page": "/", "n": 2}')
-    wait_until(lambda: "a result that is wrong" in str(stack.sql("SHOW SINKS")), "the sink's warning", timeout_s=WAIT_S)
+    wait_until(lambda: "lacks records" in str(stack.sql("SHOW SINKS")), "the sink's warning", timeout_s=WAIT_S)
     assert target.rows("SELECT n FROM visits") == [(1,)]
 
     with pytest.raises(psycopg.Error) as raised:
