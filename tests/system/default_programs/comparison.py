@@ -1,27 +1,18 @@
 """Runs six programs that set no option through generated faults, and compares their results with a plain loop.
 
-    python -m tests.system.default_programs.comparison --first 1000 --seeds 200
-
 The faults are kills, outages of the broker and of a handler's service, rejected writes, aborted transactions, topic growth and retention.
 A program that raises is started again. When the faults have ended, each result must become right. Only the Streams application may instead
 keep raising, and only after growth or retention. A log line excuses nothing. The seed fixes the events, but not their timing.
 """
 
-import argparse
 import random
-import secrets
-import shutil
-import sys
-import tempfile
 import time
-from collections import Counter
-from pathlib import Path
 
 from odradek.base.share_dlq_names import share_dlq_name
 from odradek.client import TopicPartition, librdkafka_partitioner
 from odradek.client.blocking import Admin, Producer
 from odradek.testing import Kafka
-from tests.support.polling import TIMEOUT_S
+from tests.support.polling import Deadline
 from tests.system.default_programs import expected
 from tests.system.default_programs.programs import INPUT, OUTAGE_FILE, VARIANTS
 from tests.system.default_programs.supervisor import Supervised
@@ -31,7 +22,7 @@ EVENT_COUNT = 14
 PARTITIONS_MAX = 3
 # Longer than a session, so that a group does not wait for a killed member.
 SESSION_S = 46
-# A program whose attempts fail this often after the last fault has stopped for good.
+# A program whose attempts fail this often without a fault has stopped for good.
 FINAL_FAILURES = 2
 
 
@@ -47,6 +38,8 @@ class Run:
         self._numbers = [{} for _ in range(self._rng.randint(1, PARTITIONS_MAX))]
         self._partitioner = self._rng.choice([None, librdkafka_partitioner])
         self._programs = {name: Supervised(self._rng.choice(variants), kafka.bootstrap, folder) for name, variants in VARIANTS.items()}
+        self._has_unseen_partition = False
+        self._stopped = set()
         self.events = []
 
     def run(self):
@@ -60,13 +53,17 @@ class Run:
         faults = [self.kill, self.service_outage, self.broker_outage, self.reject_writes, self.abort]
         faults += self._rng.choice([[], [], [self.grow], [self.retention], [self.grow, self.retention]])
         try:
+            # Otherwise a slow machine could finish the faults before the programs have started.
+            self.catch_up()
             for _ in range(EVENT_COUNT):
                 self._start_programs()
-                event = self._rng.choice([self.write] * 3 + [self.kill] + faults)
+                event = self._rng.choice([self.write, self.catch_up, self.catch_up, self.kill, *faults])
                 self.events.append(event.__name__)
                 event()
                 time.sleep(self._rng.uniform(0, 0.4))
-            return self._finish()
+            self.catch_up()
+            self._check_exits()
+            return self._stopped
         finally:
             for program in self._programs.values():
                 program.kill()
@@ -110,6 +107,10 @@ class Run:
             self._programs[name].kill()
         self._kafka.advance(seconds=SESSION_S)
 
+    def _kill_all(self):
+        self._kill(self._programs)
+        self._has_unseen_partition = False
+
     def service_outage(self):
         outage = self._folder / OUTAGE_FILE
         outage.touch()
@@ -134,12 +135,13 @@ class Run:
 
     def grow(self):
         self._numbers.append({})
+        self._has_unseen_partition = True
         self._admin.add_partitions({INPUT: len(self._numbers)}).all()
         self.write()
 
     def retention(self):
         """Deletes some records while the programs are down, so that they have not read them."""
-        self._kill(self._programs)
+        self._kill_all()
         self.write()
         for index, numbers in enumerate(self._numbers):
             if numbers:
@@ -149,35 +151,35 @@ class Run:
 
     # Results
 
-    def _finish(self):
-        if "grow" in self.events:
+    def catch_up(self):
+        """Wait without faults until each result is right, or its program keeps raising."""
+        if self._has_unseen_partition:
             # A running client learns of a partition only after five minutes.
-            self._kill(self._programs)
-        script, services = self._programs["producer"], {name: self._programs[name] for name in VARIANTS if name != "producer"}
-        first_attempts = {name: len(program.exit_codes) + program.is_running for name, program in services.items()}
-        may_stop = bool({"grow", "retention"} & set(self.events))
-        stopped = set()
-        deadline_s = time.monotonic() + TIMEOUT_S
-        while missing := {name: numbers for name, numbers in self._missing().items() if numbers and name not in stopped}:
+            self._kill_all()
+        first_attempts = {name: program.is_running + len(program.exit_codes) for name, program in self._programs.items()}
+        deadline = Deadline()
+        while missing := {name: sorted(numbers) for name, numbers in self._missing().items() if numbers and name not in self._stopped}:
+            if not deadline.is_ahead:
+                raise expected.Wrong(f"orders are missing without an exception: {missing}")
             for name in missing:
-                if not services[name].is_running and services[name].failures_since(first_attempts[name]) >= FINAL_FAILURES:
-                    if name != "streams" or not may_stop:
-                        raise expected.Wrong(f"{name} keeps failing after the last fault")
-                    stopped.add(name)
+                program = self._programs[name]
+                if program.is_running or program.failures_since(first_attempts[name]) < FINAL_FAILURES:
+                    program.start()
+                elif name == "streams" and {"grow", "retention"} & set(self.events):
+                    self._stopped.add(name)
                 else:
-                    services[name].start()
-            if time.monotonic() > deadline_s:
-                raise expected.Wrong(f"orders are missing without an exception: { {name: sorted(lost) for name, lost in missing.items()} }")
+                    raise expected.Wrong(f"{name} keeps failing without a fault")
             # Backoffs, record locks and the sessions of crashed members end sooner, while live members keep up their heartbeats.
             self._kafka.advance(seconds=2)
             time.sleep(0.25)
-        for name, program in services.items():
-            if not program.is_running and 0 in program.exit_codes:
+
+    def _check_exits(self):
+        for name, program in self._programs.items():
+            program.kill()
+            if name != "producer" and 0 in program.exit_codes:
                 raise expected.Wrong(f"{name} has exited with 0")
-        script.kill()
-        assert not script.is_running
-        expected.check_script(script.exit_codes, [record.value.decode() for record in self._kafka.topic("written").records()])
-        return stopped
+        written = [record.value.decode() for record in self._kafka.topic("written").records()]
+        expected.check_script(self._programs["producer"].exit_codes, written)
 
     def _missing(self):
         lists = [(record.key, [int(number) for number in record.value.split()]) for record in self._kafka.topic("listed").records()]
@@ -218,28 +220,3 @@ def compare(seed, folder):
         except expected.Wrong as error:
             error.add_note(f"seed {seed}, events: {' '.join(run.events)}; the programs' logs are in {folder}")
             raise
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--first", type=int, default=secrets.randbelow(10**9))
-    parser.add_argument("--seeds", type=int, default=200)
-    options = parser.parse_args()
-    counts = Counter()
-    for seed in range(options.first, options.first + options.seeds):
-        folder = Path(tempfile.mkdtemp(prefix=f"odradek-programs-{seed}-"))
-        try:
-            events, stopped = compare(seed, folder)
-        except expected.Wrong as error:
-            counts["wrong"] += 1
-            print("WRONG:", error, *error.__notes__, flush=True)
-            continue
-        shutil.rmtree(folder)
-        counts.update([*events, "stopped" if stopped else "right"])
-        print(f"seed {seed}:", "Streams has stopped with an exception" if stopped else "right", flush=True)
-    print(dict(sorted(counts.items())))
-    return counts["wrong"] > 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())

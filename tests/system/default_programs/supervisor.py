@@ -9,7 +9,7 @@ from tests.system.default_programs import programs
 _CONTEXT = multiprocessing.get_context("forkserver")
 _CONTEXT.set_forkserver_preload(
     [
-        programs.__name__,
+        "tests.system.default_programs.comparison",
         "odradek.client.blocking.consumer",
         "odradek.client.blocking.producer",
         "odradek.client.blocking.share_consumer",
@@ -45,6 +45,7 @@ class Supervised:
         if self.is_running:
             self._process.kill()
             self._process.join()
+        assert not self.is_running
 
     def failures_since(self, attempt):
         """How many attempts have ended with an exception."""
