@@ -7,10 +7,10 @@ the two agree.
 from __future__ import annotations
 
 import argparse
-from datetime import UTC, datetime
+import datetime
 
 
-def as_unambiguous(text: str, parsed: datetime) -> datetime:
+def as_unambiguous(text: str, parsed: datetime.datetime) -> datetime.datetime:
     """Return `parsed` with a zone. Raises ArgumentTypeError if it has none, and local time differs from UTC on that date."""
     if parsed.tzinfo is not None:
         return parsed
@@ -22,13 +22,13 @@ def as_unambiguous(text: str, parsed: datetime) -> datetime:
         raise argparse.ArgumentTypeError(
             f"{text!r} has no time zone; write {parsed.isoformat()}Z for UTC, or {local.isoformat()} for local time"
         )
-    return parsed.replace(tzinfo=UTC)
+    return parsed.replace(tzinfo=datetime.UTC)
 
 
 def check_unambiguous(text: str) -> None:
     """Like `as_unambiguous`, for text that may not be a time at all."""
     try:
-        parsed = datetime.fromisoformat(text)
+        parsed = datetime.datetime.fromisoformat(text)
     except ValueError:
         return
     as_unambiguous(text, parsed)
