@@ -72,6 +72,8 @@ logFormat: json
 terminationGracePeriodSeconds: 120
 # Upgrade although a pod is not ready, for example to correct the setting that stops it.
 allowUnreadyUpgrade: false
+# For the first start after the volumes' files were copied. It confirms that the original cluster will not run again.
+moved: false
 # Replaces the default, which is user and group 1000. For OpenShift: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
 podSecurityContext: {}
 podAnnotations: {}

@@ -47,6 +47,13 @@ def test_pod_security_context_can_leave_the_user_to_the_platform():
     assert pool["spec"]["template"]["spec"]["securityContext"] == {"runAsNonRoot": True}
 
 
+@pytest.mark.parametrize("is_moved", [True, False])
+def test_operator_can_confirm_that_the_volumes_were_moved(is_moved):
+    (pool,) = of_kind(render("--set", f"moved={str(is_moved).lower()}"), "StatefulSet")
+    (container,) = pool["spec"]["template"]["spec"]["containers"]
+    assert ("--moved" in container["command"]) is is_moved
+
+
 def test_resizing_the_quorum_changes_an_immutable_field():
     one, three = (of_kind(render("--set", f"controllers={count}"), "StatefulSet")[0]["spec"] for count in (1, 3))
     assert one["volumeClaimTemplates"] != three["volumeClaimTemplates"]

@@ -76,6 +76,9 @@ spec:
             - --from-env
             - --log-format={{ $.Values.logFormat }}
             - --health-port=*:9405
+            {{- if $.Values.moved }}
+            - --moved
+            {{- end }}
             {{- if $.Values.metrics.enabled }}
             - --metrics-port=*:9404
             {{- end }}
