@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection, Mapping
-from typing import Final
 
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
 from odradek.base.name_lists import counted
@@ -15,14 +14,12 @@ from odradek.base.share_dlq_names import group_part, group_part_of, is_share_dlq
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.group_description import SHARE
 from odradek.client.connection.core.cluster import TopicDescription
+from odradek.client.consumer.core.skipped_records import REPORTED_MS
 from odradek.client.dead_letters.core.letter import Owner, OwnerKind
 from odradek.client.dead_letters.core.queue import Queue
 from odradek.health.readings import Readings
 from odradek.health.verdict import Level, Line, Problem
 from odradek.toolkit.dead_letters.resolution import GROUP_SUFFIX, read_queue
-
-# A gap stays a warning for this long.
-GAP_WARNING_MS: Final = 86_400_000
 
 
 async def check_queues(readings: Readings, line: Line) -> None:
@@ -81,7 +78,7 @@ async def _gap_problems(admin: AdminClient, share_ids: Collection[str], now_ms: 
         return []
     problems = []
     for group_id, starts in sorted((await admin.share_groups.starts(share_ids)).done.items()):
-        recent = [start.gaps for start in starts.values() if start.gaps is not None and now_ms - start.gaps.last_ms < GAP_WARNING_MS]
+        recent = [start.gaps for start in starts.values() if start.gaps is not None and now_ms - start.gaps.last_ms < REPORTED_MS]
         if skipped_count := sum(gaps.skipped_count for gaps in recent):
             title = f"Jobs of the share group {group_id} were deleted before it had finished them"
             detail = f"The group skips {counted(skipped_count, 'offset')}. Add workers, or raise the topic's retention."
