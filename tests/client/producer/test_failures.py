@@ -72,14 +72,19 @@ def test_callback_that_ignores_the_outcome_does_not_hide_a_failure(broker, custo
         producer.send(customers, "no key").add_done_callback(lambda future: None)
 
 
-def test_flush_raises_the_failure_of_its_thread_although_another_thread_has_flushed_first(broker, customers):
+@pytest.mark.parametrize("has_flushed_before", [True, False])
+def test_flush_raises_the_failure_of_its_thread_although_another_thread_has_flushed_first(broker, customers, has_flushed_before):
     with Producer(broker.bootstrap) as producer, ThreadPoolExecutor(1) as other, ThreadPoolExecutor(1) as bystander:
+        if has_flushed_before:
+            producer.flush()
+            bystander.submit(producer.flush).result()
         wait([other.submit(producer.send, customers, "no key").result()])
         with pytest.raises(DeliveryFailed):
             producer.flush()
         assert isinstance(other.submit(producer.flush).exception(), DeliveryFailed)
         assert other.submit(producer.flush).exception() is None
         assert bystander.submit(producer.flush).exception() is None
+        producer.flush()
 
 
 def test_every_task_that_sends_and_flushes_learns_of_the_failure(broker, customers):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Callable
 from typing import Any, Final, final
 
@@ -18,7 +17,7 @@ CLOSED_INSIDE: Final = "the producer was closed during this call, and the record
 class DirectSend:
     """Does what the asyncio `send` does, while it holds the lock of the producer's loop."""
 
-    __slots__ = ("_acquire", "_new_future", "_placement", "_producer", "_release", "_thread", "_unflushed", "is_closed_inside")
+    __slots__ = ("_acquire", "_new_future", "_placement", "_producer", "_release", "_thread", "is_closed_inside", "note_send")
 
     def __init__(self, producer: Any, thread: Any, future_type: type) -> None:
         self._producer = producer
@@ -31,26 +30,15 @@ class DirectSend:
         self._placement: RecordPlacement | None = None
         # Set when a signal handler closes the producer in the middle of a `send`.
         self.is_closed_inside = False
-        # For each thread, the serial of the producer's failures at its first record since its last flush.
-        self._unflushed: Any = threading.local()
-
-    def note_send(self) -> None:
-        """The caller's next flush must raise the failures from now on, even if the flush of another thread raises them first."""
-        if getattr(self._unflushed, "since_serial", None) is None:
-            self._unflushed.since_serial = self._producer._failures.serial
-
-    def unflushed_since(self) -> int | None:
-        since_serial: int | None = getattr(self._unflushed, "since_serial", None)
-        return since_serial
-
-    def note_flush(self) -> None:
-        self._unflushed.since_serial = None
+        # Set once several threads flush.
+        self.note_send: Callable[[], None] | None = None
 
     def send(self, topic: str, key: Any, value: Any, partition: int | None, headers: Any, timestamp_ms: int | None) -> Any:
         """Return the record's future. This waits while the buffer is full."""
         producer = self._producer
         delivery: Delivery | WaitingRecord | None = None
-        self.note_send()
+        if self.note_send is not None:
+            self.note_send()
         try:
             # Inside the `try`, so that Ctrl-C just after this call cannot leave the lock held.
             self._acquire()

@@ -17,13 +17,13 @@ from odradek.client.arguments import check_timestamp
 from odradek.client.blocking.abrupt_exit import DeliveryWait, child_may_end_abruptly, is_importing_for_worker, warn_in_daemon_worker
 from odradek.client.blocking.delivery_future import DeliveryFuture
 from odradek.client.blocking.direct_send import DirectSend
+from odradek.client.blocking.flushing_threads import FlushingThreads
 from odradek.client.blocking.lifetime import Lifetime
 from odradek.client.blocking.loop_thread import LoopThread
 from odradek.client.blocking.per_process import PerProcessClient
 from odradek.client.connection.streams import Connector, TokenSource
 from odradek.client.consumer.core.group_membership import GroupMembership
 from odradek.client.consumer.core.offsets import OffsetAndMetadata
-from odradek.client.errors import DeliveryFailed
 from odradek.client.formats.resolution import KeyType, ValueType
 from odradek.client.frames.serializers import BatchSerializer
 from odradek.client.keywords import (
@@ -147,7 +147,9 @@ class Producer(PerProcessClient[asynchronous_producer.Producer[Any, Any]], Gener
         is_from_parent = self._thread is not None or is_importing_for_worker()
         must_wait = is_from_parent and child_may_end_abruptly() and producer._settings[TRANSACTIONAL_ID] is None
         self._delivery_wait = DeliveryWait(producer, thread) if must_wait else None
-        self._direct = DirectSend(producer, thread, DeliveryFuture)
+        direct = DirectSend(producer, thread, DeliveryFuture)
+        self._flushing_threads = FlushingThreads(producer._failures, direct)
+        self._direct = direct
         return thread
 
     def _on_fork(self) -> None:
@@ -260,7 +262,7 @@ class Producer(PerProcessClient[asynchronous_producer.Producer[Any, Any]], Gener
         thread = self._opened()
         flush = flush or (self._delivery_wait is not None and child_may_end_abruptly())
         if not flush:
-            self._opened_direct().note_send()
+            self._flushing_threads.note_send()
         return thread.run(
             self._client.send_many(
                 topic, values, keys=keys, partitions=partitions, timestamps_ms=timestamps_ms, headers=headers, flush=flush
@@ -281,13 +283,9 @@ class Producer(PerProcessClient[asynchronous_producer.Producer[Any, Any]], Gener
         """
         if self._thread is None:
             return
-        direct = self._opened_direct()
-        try:
-            self._opened().run(self._client._flush(timeout_s, direct.unflushed_since()))
-        except DeliveryFailed:
-            direct.note_flush()
-            raise
-        direct.note_flush()
+        thread = self._opened()
+        with self._flushing_threads.flushing() as since_serial:
+            thread.run(self._client._flush(timeout_s, since_serial))
 
     def partitions(self, topic: str, *, timeout_s: float | None = None, refresh: bool = False) -> int:
         """Return the number of partitions of a topic.
