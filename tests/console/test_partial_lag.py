@@ -47,7 +47,7 @@ def test_share_group_lag_names_a_topic_whose_offsets_are_unavailable(monkeypatch
     async def console_sample(bootstrap):
         async with AsyncAdmin(bootstrap) as admin:
             (group,) = await _groups(admin, ())
-        return group.against(ends, Counter(one.topic for one in ends))
+        return group.against({}, ends, Counter(one.topic for one in ends))
 
     with Kafka() as kafka, Admin(kafka.bootstrap) as admin:
         for partition in ends:

@@ -14,6 +14,7 @@ from odradek.broker.formatting import FormatRequest, InitialQuorum, format_direc
 from odradek.broker.standby import accepted_gaps
 from odradek.client.admin.admin import Admin
 from odradek.client.consumer.consumer import Consumer
+from odradek.client.producer.failures import log_failure
 from odradek.client.producer.producer import Producer
 from odradek.client.share.consumer import ShareConsumer
 from odradek.metadata.image import MetadataImage
@@ -156,7 +157,9 @@ class Region:
     # Applications
 
     def producer(self, settings: Mapping[str, object] | None = None) -> Producer:
-        return Producer(self.servers, {**CLIENT_SETTINGS, "linger.ms": 0, **(settings or {})}, time_ns=self._time_ns, **self._wiring())
+        given = {**CLIENT_SETTINGS, "linger.ms": 0, **(settings or {})}
+        # The workloads check each delivery, and abandon records and transactions on purpose.
+        return Producer(self.servers, given, on_failure=log_failure, time_ns=self._time_ns, **self._wiring())
 
     def consumer(self, settings: Mapping[str, object] | None = None) -> Consumer:
         return Consumer(self.servers, {**CLIENT_SETTINGS, **(settings or {})}, time_ns=self._time_ns, **self._wiring())
