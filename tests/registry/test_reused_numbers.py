@@ -22,6 +22,7 @@ HISTORIES = {
         [f"{ID} string email = 2; string phone = 7;", f"{ID} string phone = 2; reserved 3;"],
         False,
     ),
+    "an enum constant": ([f"{ID} enum State {{ NEW = 0; {constant} }}" for constant in ("PAID = 1;", "", "REFUNDED = 1;")], False),
     "a new number": ([*DROPPED, f"{ID} string phone = 3;"], True),
     "a restored field": ([*DROPPED, f"{ID} string email = 2; bool paid = 3;"], True),
     "a rename": ([DROPPED[0], f"{ID} string mail = 2;"], True),
@@ -43,6 +44,15 @@ def test_last_version_is_rejected_if_it_reuses_a_number(ask, subject, case):
     assert is_accepted or "FIELD_NUMBER_REUSED" in response["message"]
 
 
+def test_number_of_a_soft_deleted_version_stays_in_use(ask, subject):
+    for fields in DROPPED:
+        ask(f"POST /subjects/{subject}/versions", proto(fields))
+    ask(f"DELETE /subjects/{subject}/versions/1")
+    assert ask.refusal(f"POST /subjects/{subject}/versions", proto(f"{ID} string phone = 2;")) == 409
+    ask(f"DELETE /subjects/{subject}/versions/1?permanent=true")
+    assert ask(f"POST /subjects/{subject}/versions", proto(f"{ID} string phone = 2;"))[0] == 200
+
+
 @pytest.mark.parametrize(("level", "name"), [("NONE", "Order"), ("BACKWARD", "ConnectDefault1")])
 def test_number_can_be_reused_without_checks_or_in_a_message_that_is_read_by_name(ask, subject, level, name):
     ask(f"PUT /config/{subject}", {"compatibility": level})
@@ -57,8 +67,10 @@ def test_other_setting_of_a_subject_keeps_the_inherited_level(ask, subject, scop
     try:
         ask.register(subject, record("Order", id="int", note="string"))
         ask(f"PUT /config/{subject}", {"normalize": True})
-        assert ask(f"GET /config/{subject}")[1]["compatibilityLevel"] == "FULL_TRANSITIVE"
+        assert ask(f"GET /config/{subject}?defaultToGlobal=true")[1]["compatibilityLevel"] == "FULL_TRANSITIVE"
         without_note = '{"type": "record", "name": "Order", "fields": [{"name": "id", "type": "int"}]}'
         assert ask.refusal(f"POST /subjects/{subject}/versions", {"schema": without_note}) == 409
+        ask(f"PUT /config{scope}", {"compatibility": "NONE"})
+        assert ask(f"POST /subjects/{subject}/versions", {"schema": without_note})[0] == 200
     finally:
         ask(f"DELETE /config{scope}")

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
 from odradek.registry.core.compatibility_check import in_same_group, messages_for
+from odradek.registry.core.refusal import Refusal
 from odradek.registry.core.schema_version import Content, SchemaVersion
 from odradek.registry.core.subject_config import SubjectConfig
 from odradek.schema.parsed_schema import ParsedSchema
@@ -23,20 +24,25 @@ async def reused_number_messages(
     config: SubjectConfig,
     parse: Callable[[SchemaVersion], Awaitable[ParsedSchema]],
 ) -> list[str]:
-    """`versions` are the subject's live versions, oldest first. Returns no message if no number is reused."""
+    """`versions` are oldest first. They include the soft-deleted ones, whose records may still exist."""
     assert isinstance(new, ProtobufSchema)
-    added: set[tuple[str, int]] | None = None
-    for version in reversed(in_same_group(versions, content, config)[-VERSIONS_MAX:]):
-        old = await parse(version)
-        if not isinstance(old, ProtobufSchema):
-            break
-        if added is None:
-            added = added_numbers(new.fields_by_message, old.fields_by_message)
-            differences = list(moved_numbers(new.fields_by_message, old.fields_by_message))
-        else:
-            differences = revived_numbers(new.fields_by_message, old.fields_by_message, added)
-        if differences:
-            return messages_for(version, differences, config)
+    newest_first = list(reversed(in_same_group(versions, content, config)[-VERSIONS_MAX:]))
+    previous = next((version for version in newest_first if not version.is_deleted), None)
+    if previous is None or not isinstance(old := await parse(previous), ProtobufSchema):
+        return []
+    if differences := list(moved_numbers(new.fields_by_message, old.fields_by_message)):
+        return messages_for(previous, differences, config)
+    added = added_numbers(new.fields_by_message, old.fields_by_message)
+    for version in newest_first:
         if not added:
             break
+        try:
+            old = await parse(version)
+        except Refusal:
+            # The references of a soft-deleted version may have been deleted too.
+            if not version.is_deleted:
+                raise
+            continue
+        if isinstance(old, ProtobufSchema) and (differences := revived_numbers(new.fields_by_message, old.fields_by_message, added)):
+            return messages_for(version, differences, config)
     return []

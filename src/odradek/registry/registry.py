@@ -230,7 +230,7 @@ class Registry:
             return []
         from odradek.registry.number_reuse import reused_number_messages
 
-        return await reused_number_messages(self.state.versions(subject), content, parsed, config, self.parsed)
+        return await reused_number_messages(self.state.versions(subject, deleted=True), content, parsed, config, self.parsed)
 
     async def incompatibilities(self, subject: str, request: SchemaRequest, version: int | None, *, normalize: bool) -> list[str]:
         """Check a schema against one version or the latest. With None, check it against all that the compatibility level covers.

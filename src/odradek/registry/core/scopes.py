@@ -38,6 +38,12 @@ def config_in_force(state: State, subject: str | None, level: CompatibilityLevel
     return own.over(inherited)
 
 
+def inherited_level(state: State, subject: str | None, level: CompatibilityLevel) -> str:
+    """The compatibility level of a subject that has none of its own. `level` is the server's default."""
+    configs = (state.configs.get(scope) for scope in scopes_above(subject))
+    return next((config.compatibility_level for config in configs if config is not None and config.compatibility_level), level.value)
+
+
 def mode_in_force(state: State, subject: str | None) -> Mode:
     """The effective mode. READONLY_OVERRIDE in an enclosing scope overrides a subject's own mode."""
     above = [state.modes.get(scope) for scope in scopes_above(subject)]

@@ -3,18 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import replace
 
 from odradek.base.json_value import JsonObject
-from odradek.registry.core.compatibility_check import level_of
 from odradek.registry.core.json_fields import text
 from odradek.registry.core.refusal import Code, Refusal, subject_not_found
 from odradek.registry.core.rule_checks import check_rules
-from odradek.registry.core.scopes import config_in_force, mode_in_force, refuse_read_only
+from odradek.registry.core.scopes import inherited_level, mode_in_force, refuse_read_only
 from odradek.registry.core.state import State
 from odradek.registry.core.subject_config import Mode, SubjectConfig, level_named, mode_named
 from odradek.registry.core.subjects import ABOVE_ALL, DEFAULT_CONTEXT, context_of, is_context_only, is_valid
-from odradek.registry.core.topic_records import ClearSubjectKey, TopicRecord, config_record, mode_record
+from odradek.registry.core.topic_records import ClearSubjectKey, TopicRecord, config_record, inheriting_config_record, mode_record
 from odradek.schema.compatibility import CompatibilityLevel
 
 
@@ -35,9 +33,10 @@ def decide_change_config(state: State, scope: str | None, body: JsonObject, leve
     config = state.configs.get(scope, SubjectConfig()).updated(given)
     check_rules(config.default_rule_set)
     check_rules(config.override_rule_set)
-    # Karapace cannot read a configuration without a level, so store the one that is in force.
-    level_in_force = config.compatibility_level or level_of(config_in_force(state, scope, level)).value
-    return [config_record(scope, replace(config, compatibility_level=level_in_force))]
+    if config.compatibility_level is not None:
+        return [config_record(scope, config)]
+    inherited = inherited_level(state, scope, level)
+    return [inheriting_config_record(scope, config, inherited)]
 
 
 def decide_delete_config(state: State, scope: str | None) -> tuple[SubjectConfig, list[TopicRecord]]:

@@ -32,6 +32,10 @@ class Mode(StrEnum):
         return self in (Mode.READONLY, Mode.READONLY_OVERRIDE)
 
 
+# Marks a stored level that is only there for the registries that need one.
+LEVEL_IS_INHERITED: Final = "compatibilityLevelIsInherited"
+
+
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SubjectConfig:
@@ -54,7 +58,8 @@ class SubjectConfig:
     @classmethod
     def read(cls, data: JsonObject) -> SubjectConfig:
         """Parse a stored configuration, without applying defaults."""
-        return cls().updated(data)
+        config = cls().updated(data)
+        return replace(config, compatibility_level=None) if data.get(LEVEL_IS_INHERITED) is True else config
 
     def updated(self, data: JsonObject) -> SubjectConfig:
         """Apply a request's settings. Null removes a setting, and absent settings are unchanged."""

@@ -16,7 +16,7 @@ from odradek.registry.core.contracts import Metadata, RuleSet
 from odradek.registry.core.json_fields import inner, text, truth, whole
 from odradek.registry.core.refusal import Refusal
 from odradek.registry.core.schema_version import AVRO, Content, SchemaVersion, references_in
-from odradek.registry.core.subject_config import SubjectConfig
+from odradek.registry.core.subject_config import LEVEL_IS_INHERITED, SubjectConfig
 from odradek.registry.core.subjects import canonical
 
 TENANT: Final = "default"
@@ -193,6 +193,12 @@ def version_in(key: SchemaKey, value: JsonObject, timestamp_ms: int) -> SchemaVe
 def config_record(subject: str | None, config: SubjectConfig | None) -> TopicRecord:
     """Karapace treats a configuration record without `compatibilityLevel` as invalid."""
     return TopicRecord(ConfigKey(subject), None if config is None else {**_subject(subject), **config.json()})
+
+
+def inheriting_config_record(subject: str | None, config: SubjectConfig, inherited_level: str) -> TopicRecord:
+    """The record of a configuration without a level. Other registries use the one that it inherits now."""
+    value = {**_subject(subject), **config.json(), "compatibilityLevel": inherited_level, LEVEL_IS_INHERITED: True}
+    return TopicRecord(ConfigKey(subject), value)
 
 
 def mode_record(subject: str | None, mode: str | None) -> TopicRecord:

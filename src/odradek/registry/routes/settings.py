@@ -68,7 +68,9 @@ class SettingsRoutes:
         found = config.json() or self._registry.config_of(scope).json()
         # A Karapace follower that forwards this request expects the level under the name `compatibility`.
         is_from_karapace = request.headers.get("user-agent", "").startswith("Karapace/")
-        return found | {"compatibility": found.get("compatibilityLevel")} if is_from_karapace else found
+        if is_from_karapace:
+            return found | {"compatibility": found.get("compatibilityLevel", self._registry.config_of(scope).compatibility_level)}
+        return found
 
     async def mode(self, request: Request) -> object:
         scope = _scope(request)

@@ -71,7 +71,7 @@ class ProtobufSchema:
 
     @cached_property
     def fields_by_message(self) -> FieldsByMessage:
-        return fields_by_message(self.messages)
+        return fields_by_message(self._file)
 
     def normalized(self) -> ProtobufSchema:
         normal = normalized_file(self._file, self._library)

@@ -5,29 +5,35 @@ Comparing two versions misses that if a version in between has dropped the field
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 from odradek.schema.parsed_schema import Difference
-from odradek.schema.protobuf.elements import Field, Message
+from odradek.schema.protobuf.elements import Enum, Field, File, Message
 
 REUSED_KIND: Final = "FIELD_NUMBER_REUSED"
 # Connect and SQL give unnamed structs this name. Their readers match the fields by name.
 _GENERATED_PREFIX: Final = "ConnectDefault"
 
 FieldsByNumber = Mapping[int, Field]
-# The fields of each message, by the message's path in its file.
+# The fields of each message, by the message's path in its file. An enum counts as a message whose fields are its constants.
 FieldsByMessage = Mapping[str, FieldsByNumber]
 
 
-def fields_by_message(messages: Sequence[Message], parent_path: str = "#") -> dict[str, FieldsByNumber]:
-    found: dict[str, FieldsByNumber] = {}
-    for message in messages:
-        path = f"{parent_path}/{message.name}"
+def fields_by_message(scope: File | Message, scope_path: str = "#") -> dict[str, FieldsByNumber]:
+    found = {f"{scope_path}/{enum.name}": _constants_as_fields(enum) for enum in scope.enums}
+    for message in scope.messages:
+        path = f"{scope_path}/{message.name}"
         if not message.name.startswith(_GENERATED_PREFIX):
             found[path] = {field.number: field for field, _ in message.all_fields()}
-        found |= fields_by_message(message.messages, path)
+        found |= fields_by_message(message, path)
     return found
+
+
+def _constants_as_fields(enum: Enum) -> FieldsByNumber:
+    # Aliases share a number, and their order has no meaning.
+    constants = sorted(enum.constants, key=lambda constant: constant.name)
+    return {constant.number: Field(label="", type="constant", name=constant.name, number=constant.number) for constant in constants}
 
 
 def moved_numbers(new: FieldsByMessage, previous: FieldsByMessage) -> Iterator[Difference]:
@@ -88,7 +94,7 @@ def _declaration(field: Field) -> str:
 
 def _reuse(path: str, old: Field, new: Field) -> Difference:
     explanation = (
-        f"field {new.number} is {_declaration(old)} in the old schema and {_declaration(new)} in the new one, "
-        f"so existing records would be misread; give {new.name} a number that this message has never used"
+        f"number {new.number} is {_declaration(old)} in the old schema and {_declaration(new)} in the new one, "
+        f"so existing records would be misread; give {new.name} a number that has never been used here"
     )
     return Difference(REUSED_KIND, f"{path}/{new.number}", explanation)
