@@ -123,14 +123,14 @@ if os.fork() == 0:
 os.wait()
 in_child(lambda: send_after_exit_hooks("2"))
 in_child(lambda: (producer.send(topic, "3"), send_after_exit_hooks("4")))
-in_child(lambda: Producer(address).start().close(), daemon=True)
+in_child(lambda: (Producer(address, linger_ms=80_000).start().send(topic, "5"), os._exit(0)), daemon=True)
 """
     with python("-c", program):
         pass
 
-    assert values(orders) == NUMBERS[:5]
+    assert values(orders) == NUMBERS[:6]
     output = (tmp_path / "output").read_text()
-    assert (output.count("records are still buffered"), output.count("may be terminated")) == (1, 1)
+    assert output.count("records are still buffered") == 1
 
 
 def test_fastapi(python, listener, orders):

@@ -156,10 +156,22 @@ try:
 except Exception:
     producer.close()
 """
+_WORKER = """
+import multiprocessing
+def work():
+    global producer
+    producer = Producer(address).start()
+    producer.send(topic, 'a', key=key)
+child = multiprocessing.get_context("fork").Process(target=work)
+child.start()
+child.join()
+sys.exit(child.exitcode)
+"""
 ENDINGS = {
     "not closed": ("producer = Producer(address).start()\nproducer.send(topic, 'a', key=key)", 120),
     "dropped": ("Producer(address).start().send(topic, 'a', key=key)", 120),
     "sys.exit in the block": ("with Producer(address) as producer:\n    producer.send(topic, 'a', key=key)\n    sys.exit()", 1),
+    "not closed in a worker": (_WORKER, 120),
     "closed in an except clause": (_EXCEPT_CLAUSE, 120),
 }
 

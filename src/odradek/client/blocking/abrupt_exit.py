@@ -8,10 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import os
 import sys
 from concurrent.futures import Future
-from functools import cache
 from typing import TYPE_CHECKING, Any, Final, final
 
 from odradek.client.blocking.loop_thread import LoopThread
@@ -45,14 +43,8 @@ def child_may_end_abruptly() -> bool:
     return not any(name in sys.modules for name in _SERVERS_WITH_EXIT_HOOKS)
 
 
-def warn_in_daemon_worker() -> None:
-    if _multiprocessing_worker() and child_may_end_abruptly():
-        _warn_once(os.getpid())
-
-
-@cache
-def _warn_once(pid: int) -> None:
-    log.warning("process %d may be terminated and lose its buffered records: end each task with flush(), or use a with block", pid)
+def is_daemon_worker() -> bool:
+    return bool(_multiprocessing_worker()) and child_may_end_abruptly()
 
 
 @final

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import atexit
+import os
 import sys
 import threading
 import weakref
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from functools import partial
+from functools import cache, partial
 from typing import TYPE_CHECKING, Any, Final, final
 
 from odradek.client.blocking.loop_thread import LoopThread
 from odradek.client.errors import OperationTimedOut
+from odradek.client.producer.exit_status import exit_worker_if_records_were_lost
 from odradek.client.runtime.abandonment import warn_unclosed
 
 if TYPE_CHECKING:
@@ -20,12 +22,22 @@ if TYPE_CHECKING:
 
 # How long the exit of a process waits for a client that was not closed.
 AT_EXIT_S: Final = 30.0
+# After multiprocessing's own hooks, which flush its queues.
+_LAST_PRIORITY: Final = -1_000
 _LAST_FLUSH: Final = "odradek last flush"
 
 
 def _program_threads() -> list[threading.Thread]:
     others = (thread for thread in threading.enumerate() if thread is not threading.main_thread() and thread.name != _LAST_FLUSH)
     return [thread for thread in others if not thread.daemon and thread.is_alive()]
+
+
+@cache
+def _check_worker_exit(pid: int) -> None:
+    """Register the hook once for each process."""
+    from multiprocessing.util import Finalize
+
+    Finalize(None, exit_worker_if_records_were_lost, exitpriority=_LAST_PRIORITY)
 
 
 @final
@@ -53,11 +65,14 @@ class Lifetime:
             sys.modules["celery.signals"].worker_process_shutdown.connect(self._celery_receiver)
 
     def _watch_multiprocessing_worker(self) -> None:
-        from multiprocessing import parent_process
+        from multiprocessing import get_start_method, parent_process
         from multiprocessing.util import Finalize, is_exiting
 
         if parent_process() is not None and self._thread.is_usable:
             self._thread.when_stopped(Finalize(None, self._flush_after_threads, exitpriority=0).cancel)
+            # A spawned worker exits as any program does.
+            if self._producer is not None and get_start_method() != "spawn":
+                _check_worker_exit(os.getpid())
             if is_exiting():
                 self._flush_after_threads()
 

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Generic, Self, final
 from odradek.base.errors import Misuse
 from odradek.base.identifiers import TopicPartition
 from odradek.client.arguments import check_timestamp
-from odradek.client.blocking.abrupt_exit import DeliveryWait, child_may_end_abruptly, is_importing_for_worker, warn_in_daemon_worker
+from odradek.client.blocking.abrupt_exit import DeliveryWait, child_may_end_abruptly, is_daemon_worker, is_importing_for_worker
 from odradek.client.blocking.delivery_future import DeliveryFuture
 from odradek.client.blocking.direct_send import DirectSend
 from odradek.client.blocking.flushing_threads import FlushingThreads
@@ -120,6 +120,8 @@ class Producer(PerProcessClient[asynchronous_producer.Producer[Any, Any]], Gener
         # None until the producer is started in this process.
         self._direct: DirectSend | None = None
         self._delivery_wait: DeliveryWait | None = None
+        # Whether a pool's worker has started the producer without a `with` block.
+        self._outlives_task = False
 
     def start(self) -> Self:
         """Start the producer, as `with` does. If the program exits without closing it, it is flushed for up to 30 seconds.
@@ -129,8 +131,7 @@ class Producer(PerProcessClient[asynchronous_producer.Producer[Any, Any]], Gener
         >>> producer = Producer("127.0.0.1:9092").start()
         >>> producer.close()
         """
-        if self._client._settings[TRANSACTIONAL_ID] is None:
-            warn_in_daemon_worker()
+        self._outlives_task = is_daemon_worker()
         return self.__enter__()
 
     def _open(self) -> LoopThread:
@@ -144,8 +145,8 @@ class Producer(PerProcessClient[asynchronous_producer.Producer[Any, Any]], Gener
             raise
         Lifetime(self, thread, producer._close_and_log, producer)
         watch_for_fork(self, Producer._on_fork)
-        is_from_parent = self._thread is not None or is_importing_for_worker()
-        must_wait = is_from_parent and child_may_end_abruptly() and producer._settings[TRANSACTIONAL_ID] is None
+        stays_open = self._thread is not None or is_importing_for_worker() or self._outlives_task
+        must_wait = stays_open and child_may_end_abruptly() and producer._settings[TRANSACTIONAL_ID] is None
         self._delivery_wait = DeliveryWait(producer, thread) if must_wait else None
         direct = DirectSend(producer, thread, DeliveryFuture)
         self._flushing_threads = FlushingThreads(producer._failures, direct)

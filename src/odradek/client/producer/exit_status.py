@@ -14,6 +14,7 @@ from typing import Any, Final, TextIO, final
 
 from odradek.client.errors import DeliveryFailed
 
+_EXIT_STATUS: Final = 120
 _REMEDY: Final = "use the producer in a `with` block, or call close(), to handle this as DeliveryFailed"
 
 _checks: Final[dict[object, Callable[[], DeliveryFailed | None]]] = {}
@@ -48,12 +49,24 @@ class _StreamThatFailsAtExit:
             raise OSError("records were not delivered")
 
 
+def exit_worker_if_records_were_lost() -> None:
+    """For the last hook of a forked worker, which is about to call `os._exit` itself."""
+    if _print_failures():
+        sys.stdout.flush()
+        sys.stderr.flush()
+        os._exit(_EXIT_STATUS)
+
+
 def _fail_if_records_were_lost() -> None:
+    if _print_failures():
+        sys.stderr = _StreamThatFailsAtExit(sys.stderr)
+
+
+def _print_failures() -> bool:
     failures = [failure for find_failure in list(_checks.values()) if (failure := find_failure()) is not None]
     for failure in failures:
         print(f"error: {failure}\n  help: {_REMEDY}", file=sys.stderr)
-    if failures:
-        sys.stderr = _StreamThatFailsAtExit(sys.stderr)
+    return bool(failures)
 
 
 # Hooks run in reverse order, so this one follows those that flush the producers.
