@@ -6,7 +6,7 @@ from itertools import groupby
 import pytest
 
 from odradek.base.errors import Misuse
-from odradek.client import BlockDelivery, BrokerError, Consumer, Producer, TopicPartition
+from odradek.client import BlockDelivery, BrokerError, Consumer, DeliveryFailed, Producer, TopicPartition
 from tests.streams.runtime.harness import in_loop
 from tests.support.polling import until
 
@@ -74,7 +74,8 @@ async def test_send_rows_reports_a_failure_through_its_block(kafka, interceptors
         await producer.flush()
         assert block.error is None
         await producer.send_rows(kafka.sink, [(None, "x" * 1_000, None, None, None)], block)
-        await producer.flush()
+        with pytest.raises(DeliveryFailed):
+            await producer.flush()
         assert block.error.name == "MESSAGE_TOO_LARGE"
         with pytest.raises(BrokerError):
             await producer.send_rows(kafka.source, [(None, "x", None, None, None)], block)

@@ -118,7 +118,9 @@ def test_aborted_and_open_transactions_are_not_read(cluster):
                 await producer.send("payments", b'{"n": %d}' % number)
                 if end is not None:
                     await end()
-            return [row async for batch in await run_query(parse_statement("SELECT n FROM payments").query, context) for row in batch]
+            rows = [row async for batch in await run_query(parse_statement("SELECT n FROM payments").query, context) for row in batch]
+            await producer.abort_transaction()
+            return rows
 
     assert cluster.run(work) == [(1,), (3,)]
 

@@ -111,7 +111,7 @@ def test_labels_that_cannot_get_the_collation_have_a_warning(query):
 def test_division_of_integers_is_noted_and_fails_a_query(query):
     (warning,) = warnings_of(query)
     assert "7 / 2 is 3" in warning
-    with pytest.raises(NotSupported, match="cannot divide two integers"):
+    with pytest.raises(NotSupported, match="keeps the fraction of two integers"):
         bind_query(parsed(query), table_named, STANDARD)
 
 
@@ -120,8 +120,8 @@ def test_only_a_stored_view_may_divide_integers():
     table, query = declared(Source("T", "TABLE", schema, "t", FormatSpec("JSON", unwrap=True), OUTPUT)), parsed("SELECT id / 2 AS h FROM t")
 
     assert "7 / 2 is 3" in plan_view(query, lambda _: table, STANDARD).notices[0]
-    with pytest.raises(NotSupported, match="cannot divide two integers"):
-        plan_view(query, lambda _: table, STANDARD, rejects_integer_division=True)
+    with pytest.raises(NotSupported, match="keeps the fraction of two integers"):
+        plan_view(query, lambda _: table, STANDARD, rejects_differences=True)
 
 
 @pytest.mark.parametrize("query", ["SELECT id * 1.0 / 2 FROM t", "SELECT div(id, 2) FROM t", "SELECT id / 2 FROM of_postgres"])

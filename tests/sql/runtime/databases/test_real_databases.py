@@ -205,7 +205,7 @@ def test_mariadb_is_followed_and_dropped(platform):
         run("INSERT INTO Posts VALUES (2, 5, 1)")
         eventually(lambda: outcome(sql, "SELECT * FROM blog.posts"), [(1, 10, 3), (2, 5, 1)])
         eventually(lambda: outcome(sql, "SELECT * FROM likes"), [(15,)])
-        assert "cannot divide two integers" in outcome(sql, "SELECT likes / 2 FROM blog.posts")
+        assert "keeps the fraction of two integers" in outcome(sql, "SELECT likes / 2 FROM blog.posts")
         run("ALTER TABLE Posts ADD COLUMN took time")
         run("INSERT INTO Posts VALUES (3, 0, 0, '-01:30:00')")
         eventually(lambda: outcome(sql, "SELECT took::text FROM blog.posts WHERE id = 3"), [("-01:30:00",)])

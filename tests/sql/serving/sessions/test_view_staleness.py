@@ -26,6 +26,9 @@ class Offsets:
     async def poll_end_offsets(self, partitions):
         return {one: self.ends[one] for one in partitions}
 
+    async def committed_values(self, group_id):
+        return {}
+
     async def committed_offsets(self, groups):
         return SimpleNamespace(single=lambda: self.committed)
 
