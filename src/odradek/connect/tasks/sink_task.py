@@ -175,7 +175,8 @@ class SinkTask:
                 await resources.enter_async_context(inputs)
                 await self._move()
             finally:
-                await consumer.close(is_for_good=True)
+                # The task knows which records it has written, and commits those. `close` would rewind the whole poll after an error.
+                await consumer._close(None, is_for_good=True)
         finally:
             await resources.aclose()
 
