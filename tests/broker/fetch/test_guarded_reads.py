@@ -11,8 +11,21 @@ from odradek.protocol.internal_records.metadata import AccessControlEntryRecord
 from odradek.protocol.messages.fetch import FetchTopic
 from odradek.security.acl import AclOperation, PatternType, Permission, ResourceKind
 from tests.broker.fetch.reader import Reader, at, by_name
-from tests.broker.fetch.test_idle_partitions import COUNT, Node
+from tests.broker.fetch.test_idle_partitions import COUNT, Node, Session
 from tests.broker.small_node import NODE_ID
+
+
+def reading_acl(id_byte, topic, permission):
+    return AccessControlEntryRecord(
+        id=Uuid(id_byte * 16),
+        resource_type=ResourceKind.TOPIC,
+        resource_name=topic,
+        pattern_type=PatternType.LITERAL,
+        principal="User:*",
+        host="*",
+        operation=AclOperation.READ,
+        permission_type=permission,
+    )
 
 
 def guarded_node(permission, *, replicas=(NODE_ID,)):
@@ -21,18 +34,7 @@ def guarded_node(permission, *, replicas=(NODE_ID,)):
     access = Access(frozenset(), permission is Permission.DENY)
     node.metadata.add(access)
     node.gate = GuardedReads(access, None)
-    node.replay(
-        AccessControlEntryRecord(
-            id=Uuid(b"a" * 16),
-            resource_type=ResourceKind.TOPIC,
-            resource_name="orders",
-            pattern_type=PatternType.LITERAL,
-            principal="User:*",
-            host="*",
-            operation=AclOperation.READ,
-            permission_type=permission,
-        )
-    )
+    node.replay(reading_acl(b"a", "orders", permission))
     return node
 
 
@@ -67,3 +69,23 @@ def test_session_cannot_collect_denied_partitions(replica_id):
     assert fetch("secret", denied[:1], (session_id, 1)).error_code == ErrorCode.NONE
     assert len(fetch("secret", denied[-1:], (session_id, 2)).responses[0].partitions) == len(denied)
     assert fetch("secret", denied[:1], (session_id, 3)).error_code == ErrorCode.FETCH_SESSION_ID_NOT_FOUND
+
+
+@pytest.mark.parametrize("is_revoked", [True, False])
+@pytest.mark.parametrize("has_session", [True, False])
+def test_waiting_fetch_is_authorized_again_after_the_acls_have_changed(has_session, is_revoked):
+    node = guarded_node(Permission.ALLOW)
+    if has_session:
+        session = Session(node)
+        session.send(wait_ms=30_000)
+        reader = session.reader
+    else:
+        reader = Reader(node, 12)
+        reader.fetch(by_name("orders"), wait_ms=30_000)
+
+    node.replay(reading_acl(b"b", "orders" if is_revoked else "other", Permission.DENY))
+    node.append("orders", b"secret")
+
+    found = reader.partition
+    expected = (ErrorCode.TOPIC_AUTHORIZATION_FAILED, False) if is_revoked else (ErrorCode.NONE, True)
+    assert (found.error_code, b"secret" in bytes(found.records or b"")) == expected

@@ -1,6 +1,7 @@
 """ShareFetch and ShareAcknowledge on a whole node: the dead letter queue, backoff, ACLs, quotas, limits, restarts and metrics."""
 
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from types import SimpleNamespace
 from urllib.request import urlopen
@@ -226,6 +227,27 @@ def test_dead_letter_is_not_duplicated_when_its_write_times_out(make, monkeypatc
 
     wait_until(lambda: b"second" in [record.value for record in queue.records_of("dlq.jobs")])
     assert [record.value for record in queue.records_of("dlq.jobs")] == [b"first", b"second"]
+
+
+@pytest.mark.parametrize(("kind", "name"), [(ResourceKind.TOPIC, "jobs"), (ResourceKind.GROUP, "workers"), (ResourceKind.TOPIC, "other")])
+def test_waiting_fetch_acquires_nothing_after_its_permission_is_revoked(make, kind, name):
+    queue = make(node_settings=OPEN_ACLS)
+    everything = AclCreation(kind, name, 3, "User:ANONYMOUS", "*", AclOperation.ALL, 3)
+    assert send(queue.kafka.bootstrap, CreateAclsRequest([everything])).results[0].error_code == 0
+    queue.produce(b"first")
+    a = Member(queue)
+    a.fetch()
+    # The broker applies a request's acknowledgements in the step in which its fetch starts to wait.
+    with ThreadPoolExecutor(1) as pool:
+        waiting = pool.submit(a.request, (0, 0, ACCEPT), wait_ms=30_000)
+        wait_until(lambda: queue.wire.offsets()[0][1] == 0, "no lag")
+        queue.deny(AclOperation.READ, kind, name)
+        queue.produce(b"secret")
+        responses = [waiting.result(), a.request()]
+
+    partitions = [partition for response in responses for topic in response.responses for partition in topic.partitions]
+    acquired = [it.first_offset for partition in partitions for it in partition.acquired_records]
+    assert acquired == ([1] if name == "other" else [])
 
 
 def test_setting_a_dead_letter_topic_requires_write_on_it(make):

@@ -31,3 +31,7 @@ class FetchGate(ABC):
 
         `unknown` holds the results for partitions that do not exist.
         """
+
+    def without_revoked(self, found: list[PartitionResult], replica_id: int, context: RequestContext) -> list[PartitionResult]:
+        """Replace the results that the client may no longer read. The ACLs have changed while its request was waiting."""
+        return found

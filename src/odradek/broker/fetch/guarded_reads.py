@@ -53,6 +53,12 @@ class GuardedReads(FetchGate):
             return reading, others, False
         return self._next.sort_out(reading, others, request, context)
 
+    def without_revoked(self, found: list[PartitionResult], replica_id: int, context: RequestContext) -> list[PartitionResult]:
+        if replica_id >= 0:
+            return found if self._access.may(context, CLUSTER_ACTION, CLUSTER) else [_refused(result.fetch) for result in found]
+        rights = self._access.of_topics(context.identity)
+        return [result if rights.may_read(self._name_of(result.fetch), context.client_id) else _refused(result.fetch) for result in found]
+
     def _name_of(self, fetch: PartitionFetch) -> str:
         """The topic's name, or "" for an unknown id. `name_seen` is set only for partitions that this broker has hosted."""
         return fetch.topic or fetch.name_seen or self._access.topic_name(fetch.topic_id) or ""

@@ -114,6 +114,8 @@ class _LaterResponse:
     """
 
     __slots__ = (
+        "_acls",
+        "_context",
         "_encode",
         "_fetches",
         "_found_now",
@@ -129,12 +131,16 @@ class _LaterResponse:
     def __init__(
         self,
         parts: FetchParts,
+        context: RequestContext,
         parameters: FetchParameters,
         fetches: list[PartitionFetch],
         encode: Callable[[list[PartitionResult]], list[bytes | FileRange]],
         reply: Reply,
     ) -> None:
         self._parts = parts
+        self._context = context
+        # The ACLs with which the request was authorized.
+        self._acls: object = parts.metadata.image.acls
         self._parameters = parameters
         self._fetches = fetches
         self._encode = encode
@@ -172,7 +178,7 @@ class _LaterResponse:
         return warming
 
     def finish(self) -> None:
-        """Read again and respond. During the wait, records may have been deleted or truncated, or leadership may have moved."""
+        """Read again and respond. During the wait, records may have been deleted, and leadership or the ACLs may have changed."""
         pieces: list[bytes | FileRange] = []
         try:
             self._parameters.never_waits = self._warmings_left > 0
@@ -183,6 +189,9 @@ class _LaterResponse:
                 results = read_all(self._fetches, self._parameters, self._parts.partitions, self._parts.metadata.image)
             if self._remote is not None:
                 results = self._remote.fill(results)
+            gate = self._parts.gate
+            if gate is not None and self._parts.metadata.image.acls is not self._acls:
+                results = gate.without_revoked(results, int(self._parameters.replica_id), self._context)
             missing = [result.cold for result in results if result.cold is not None]
             if missing:
                 self._warming = self.after_warming(missing)
@@ -311,7 +320,9 @@ class FetchPath(FramePath):
         elif not is_enough and not is_remote and isinstance(session, ImplicitFetch):
             results = session.deactivate(results, parameters)
             known = [result.fetch for result in results]
-        later = _LaterResponse(parts, parameters, known, lambda found: self._response(context, session, found, unknown, parameters), reply)
+        later = _LaterResponse(
+            parts, context, parameters, known, lambda found: self._response(context, session, found, unknown, parameters), reply
+        )
         if remote_fetches is not None and is_remote:
             if cold:
                 # Load the local pages during the remote read, so that they are ready for the response.

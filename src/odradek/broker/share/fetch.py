@@ -40,6 +40,7 @@ class WaitingFetch:
     """Adds its results to `outcomes`, and then calls `done` once."""
 
     __slots__ = (
+        "_acls",
         "_by_key",
         "_bytes_max",
         "_bytes_min",
@@ -69,6 +70,8 @@ class WaitingFetch:
     ) -> None:
         """`bytes_range` has the request's `min_bytes` and `max_bytes`."""
         self._parts = parts
+        # The ACLs with which the request was authorized.
+        self._acls: object = parts.node.metadata.image.acls
         self._session = session
         self._epoch = session.epoch
         self._leaders = leaders
@@ -124,9 +127,13 @@ class WaitingFetch:
         self._parking = node.purgatory.park(self, self._by_key, node.clock.monotonic_ms() + wait_ms)
 
     def _try(self, *, is_final: bool) -> bool:
-        """Acquire what is available, and return whether the fetch has completed."""
+        """Acquire what is available, and return whether the fetch has completed.
+
+        After a change of the ACLs it completes without records. The client's next request is authorized again, and gets them.
+        """
         session = self._session
-        if self._done is not None and session.is_open and session.epoch == self._epoch:
+        is_authorized = self._parts.node.metadata.image.acls is self._acls
+        if self._done is not None and session.is_open and session.epoch == self._epoch and is_authorized:
             self._is_trying = True
             try:
                 if not self._fetch(is_final=is_final):
