@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from odradek.cli.streams.rebuild_steps import Rebuild
-from odradek.client import TopicPartition, partition_of_key
+from odradek.client import NewTopic, TopicPartition, partition_of_key
 from odradek.streams.assignment.partitions import PartitionCountChanged
 from odradek.streams.assignment.topology_change import IncompatibleTopology
 from odradek.streams.errors import PositionLost
@@ -116,6 +116,56 @@ def test_rebuild_needs_a_flag_after_records_were_deleted(revenue):
     assert revenue.total(10) == 110
     assert run_line(f"{REBUILD} --accept-missing-input").code == 0
     assert revenue.total(1) == 11
+
+
+@pytest.mark.parametrize("is_by_id", [False, True])
+def test_reset_needs_the_same_flag_after_records_were_deleted(revenue, is_by_id):
+    reset = f"odradek streams reset {f'{revenue.name} -b {revenue.bootstrap}' if is_by_id else 'revenue.py'} --yes"
+    revenue.total(100)
+    revenue.call("delete_records", {TopicPartition(revenue.source, index): -1 for index in range(2)})
+    rejected = run_line(reset)
+    assert (rejected.code, "deleted the first 1 offsets" in rejected.err) == (1, True)
+    assert revenue.total(10) == 110
+    assert run_line("odradek streams reset revenue.py --to end --dry-run").code == 0
+    assert run_line(f"{reset} --accept-missing-input").code == 0
+    assert {found.offset for found in asyncio.run(revenue.committed()).values()} == {0, 1}
+
+
+def save_join(revenue, table):
+    """Return the topic of the table, which has one row. One order has been joined with it."""
+    names = f"{revenue.name}-names"
+    revenue.call("create_topics", {names: NewTopic(2, settings={"retention.ms": "-1"})})
+    asyncio.run(revenue.write(["1234"], names, keys=["anna"], timestamps_ms=[1]))
+    lines = [
+        "from odradek.streams import Streams",
+        f"app = Streams({revenue.name!r}, {revenue.settings({})!r})",
+        f"names = app.{table.format(repr(names))}",
+        f"joined = app.stream({revenue.source!r}, value=str).left_join(names, lambda _, name: (name or '').encode())",
+        f"joined.to({revenue.sink!r}, value=bytes)",
+    ]
+    Path("revenue.py").write_text("\n".join(lines))
+    assert revenue.total(1) == int.from_bytes(b"1234")
+    return names
+
+
+@pytest.mark.parametrize("options", ["--to end", "--to 1", "--to 1h", "--to end --input-topic {}"])
+def test_reset_reloads_a_table_wherever_the_streams_continue(revenue, options):
+    names = save_join(revenue, "table({}, value=str)")
+    ran = run_line(f"odradek streams reset revenue.py --yes {options.format(revenue.source)}")
+    assert (ran.code, f"{names} is a table's input" in ran.err) == (0, True), ran.err
+    assert revenue.total(2) == int.from_bytes(b"1234")
+
+
+@pytest.mark.parametrize("table", ["to_table()", "group_by_key().reduce(max)"])
+def test_reset_does_not_skip_the_input_of_a_joined_table_that_it_cannot_reload(revenue, table):
+    names = save_join(revenue, f"stream({{}}, value=str).{table}")
+    before = asyncio.run(revenue.committed())
+    by_program = run_line("odradek streams reset revenue.py --to end --yes")
+    assert (by_program.code, f"would not read {names} from the start" in by_program.err) == (1, True)
+    by_id = run_line(f"odradek streams reset {revenue.name} -b {revenue.bootstrap} --to end --yes")
+    assert (by_id.code, "pass the program instead of its id, omit --to" in by_id.err) == (1, True)
+    assert asyncio.run(revenue.committed()) == before
+    assert run_line("odradek streams reset revenue.py --to end --yes --accept-missing-input").code == 0
 
 
 def test_rebuild_remembers_that_its_input_was_recreated(revenue):

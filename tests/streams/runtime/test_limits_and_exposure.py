@@ -50,9 +50,8 @@ async def test_records_are_not_late_after_a_reset_of_one_input(kafka):
         return app
 
     await run_until_committed(kafka, app(), 2)
-    assert (
-        await asyncio.to_thread(main, ["streams", "reset", kafka.name, "-b", kafka.bootstrap, "--yes", "--input-topic", kafka.source]) == 0
-    )
+    reset = ["streams", "reset", kafka.name, "-b", kafka.bootstrap, "--yes", "--input-topic", kafka.source, "--accept-missing-input"]
+    assert await asyncio.to_thread(main, reset) == 0
     assert {one.topic: found.offset for one, found in (await kafka.committed()).items()} == {kafka.source: 0, other: 1}
     await run_until_committed(kafka, app(), 2)
     assert seen == [1, 1, 1]

@@ -14,6 +14,7 @@ from odradek.cli.common.cluster_command import Report, add_change_arguments, add
 from odradek.cli.common.program import add_program_arguments
 from odradek.cli.output.table import TABLE, Row, lines_of
 from odradek.cli.problems import CommandFailed
+from odradek.cli.streams.missing_input import add_missing_input_argument, require_accepted
 from odradek.cli.streams.program import application_clients, load_application
 from odradek.cli.streams.reset import PLAN_COLUMNS, check_inactive, locked_state, plan_rows
 from odradek.client.admin.core.group_description import STREAMS
@@ -29,7 +30,7 @@ _PROGRESS_INTERVAL_S: Final = 5.0
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_program_arguments(parser)
-    parser.add_argument("--accept-missing-input", action="store_true", help="rebuild from the records that are left")
+    add_missing_input_argument(parser)
     parser.add_argument("--no-run", action="store_true", help="only delete and rewind; the next start computes the state")
     parser.add_argument("--internal-topic", action="append", default=[], metavar="TOPIC", help="also delete this topic; can be repeated")
     add_cluster_arguments(parser)
@@ -51,12 +52,7 @@ async def _rebuild(admin: AdminClient, options: argparse.Namespace, app: Streams
     with ExitStack() as locks:
         state = locked_state(application_directory(clients.settings), locks, "rebuild")
         plan = await rebuild.plan(options.internal_topic)
-        if plan.missing_input and not options.accept_missing_input:
-            raise CommandFailed(
-                f"cannot rebuild {app.application_id}: its input may no longer have all the records that its state was computed from",
-                why="; ".join(plan.missing_input),
-                help_line="undo the edit, or add --accept-missing-input to compute the state from the records that are left",
-            )
+        require_accepted(plan.missing_input, options, f"rebuild {app.application_id}", "undo the edit")
         rows: list[Row] = plan_rows(plan.starts, plan.topics.deleted, state)
         rows += [{"action": "write again to", "name": name, "partition": None, "offset": None} for name in plan.outputs]
         report = Report(lines_of(options.output, PLAN_COLUMNS, rows), notes=_notes(app, plan))

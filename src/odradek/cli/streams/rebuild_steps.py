@@ -15,6 +15,7 @@ from typing import Final, final
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
 from odradek.cli.common.cluster_command import failed
 from odradek.cli.problems import CommandFailed
+from odradek.cli.streams.missing_input import missing_input, state_inputs
 from odradek.cli.streams.reset_plan import Evidence, TopicPlan, plan_topics
 from odradek.client.admin.admin_client import AdminClient
 from odradek.services.core.offset_values import position_topic_name
@@ -34,7 +35,6 @@ from odradek.streams.topology.topology import Topology
 _TIMEOUT_S: Final = 30.0
 _POLL_S: Final = 0.25
 _REPEAT: Final = "repeat the rebuild"
-_POLICY: Final = "cleanup.policy"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -86,26 +86,8 @@ class Rebuild:
         )
         partitions = [TopicPartition(topic, index) for topic in sorted(inputs) for index in range(counts[topic])]
         starts = (await self._admin.offsets_at(partitions, EARLIEST_TIMESTAMP, timeout_s=_TIMEOUT_S)).all()
-        missing_input = await self._missing_input(comparison, starts)
-        return RebuildPlan(starts=starts, topics=plan_topics(evidence), outputs=sorted(outputs), missing_input=missing_input)
-
-    async def _missing_input(self, comparison: Comparison, starts: Mapping[TopicPartition, int]) -> list[str]:
-        deployed = comparison.deployed
-        sources = [source for holder in comparison.holders if holder.spec is not None for source in holder.inputs]
-        topics = sorted(deployed.topics_of(sources) & {partition.topic for partition in starts})
-        tables = deployed.topics_of([source for source in sources if source.is_table])
-        described = (await self._admin.topic_settings(topics, [_POLICY])).all() if topics else {}
-        lost, reasons = comparison.lost_inputs(), []
-        for topic in topics:
-            policy = described[topic][_POLICY].value or ""
-            deleted = sum(offset for partition, offset in starts.items() if partition.topic == topic)
-            if deleted and "delete" in policy:
-                reasons.append(f"retention or a user has deleted the first {deleted} offsets of {topic}")
-            if "compact" in policy and topic not in tables:
-                reasons.append(f"{topic} is compacted, so it may have only the latest record of each key")
-            if topic in lost:
-                reasons.append(f"{topic} was recreated, or its offsets were deleted or expired, after the state was computed from it")
-        return reasons
+        reasons = await missing_input(self._admin, state_inputs(comparison), starts)
+        return RebuildPlan(starts=starts, topics=plan_topics(evidence), outputs=sorted(outputs), missing_input=reasons)
 
     async def delete_state(self, plan: RebuildPlan, clear_local_state: Callable[[], None], *, deletes_group: bool = False) -> None:
         """`deletes_group` is for a streams group, which would otherwise keep its former topology."""

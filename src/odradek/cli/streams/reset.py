@@ -9,7 +9,7 @@ from __future__ import annotations
 import argparse
 import re
 import sys
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
@@ -24,18 +24,20 @@ from odradek.cli.common.program import add_program_arguments, is_program
 from odradek.cli.group.arguments import refused_for_members
 from odradek.cli.output.table import TABLE, Row, lines_of
 from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.cli.streams.missing_input import StateInputs, add_missing_input_argument, require_accepted, state_inputs
 from odradek.cli.streams.program import application_clients, load_application
+from odradek.cli.streams.reset_offsets import Inputs, joined_inputs, plan_rewind
 from odradek.cli.streams.reset_plan import Evidence, looks_internal, plan_topics
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.any_type import describe_groups
 from odradek.client.admin.core.group_description import STREAMS
-from odradek.client.consumer.core.fetch_calls import IsolationLevel
+from odradek.client.admin.core.offset_calls import Committed
 from odradek.client.errors import BrokerError
 from odradek.services.core.offset_values import is_position_topic, position_topic_name
-from odradek.toolkit.selection.offset_finder import OffsetFinder
-from odradek.toolkit.selection.position import BEGINNING, Position
+from odradek.toolkit.selection.position import BEGINNING
 
 if TYPE_CHECKING:
+    from odradek.streams.edits.verdicts import Comparison
     from odradek.streams.runtime.clients import Clients
     from odradek.streams.runtime.state.state_directory import LockedDirectory
     from odradek.streams.topology.topology import Topology
@@ -50,6 +52,7 @@ class _Application:
     id: str
     internal_topics: frozenset[str] | None = None
     inputs: frozenset[str] = frozenset()
+    tables: frozenset[str] = frozenset()
     patterns: tuple[re.Pattern[str], ...] = ()
     other_topics: frozenset[str] = frozenset()
     directory: Path | None = None
@@ -59,10 +62,11 @@ class _Application:
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_program_arguments(parser, "FILE.py, MODULE:NAME, or an application id")
     parser.add_argument(
-        "--to", type=offset_argument, default=BEGINNING, metavar="WHERE", help="beginning (default), end, an offset or a time"
+        "--to", type=offset_argument, default=BEGINNING, metavar="WHERE", help="for streams: beginning (default), end, an offset or a time"
     )
-    for name, text in (("input", "rewind only these inputs"), ("internal", "delete this ambiguous topic"), ("keep", "do not delete it")):
+    for name, text in (("input", "rewind only these streams"), ("internal", "delete this ambiguous topic"), ("keep", "do not delete it")):
         parser.add_argument(f"--{name}-topic", action="append", default=[], metavar="TOPIC", help=f"{text}; can be repeated")
+    add_missing_input_argument(parser)
     add_cluster_arguments(parser)
     add_change_arguments(parser)
 
@@ -100,6 +104,7 @@ def _from_program(options: argparse.Namespace) -> _Application:
         id=app.application_id,
         internal_topics=internal,
         inputs=frozenset(name for part in parts for name in part.source_topics),
+        tables=frozenset(topology.table_topics()),
         patterns=tuple(pattern for part in parts for pattern in part.source_patterns),
         other_topics=(named - internal) | {settings[DEAD_LETTER_TOPIC] or ""},
         directory=application_directory(settings),
@@ -139,26 +144,34 @@ async def _reset(admin: AdminClient, options: argparse.Namespace, app: _Applicat
     counts = {name: len(topic.partitions) for name, topic in (await admin.describe_topics(None)).topics.items()}
     committed = (await admin.committed_offsets([app.id])).all()[app.id]
     sources = _inputs(app, counts, {one.topic for one in committed})
+    comparison = await _compare(admin, app)
     topics = plan_topics(
         Evidence(
             application_id=app.id,
             topics=counts,
             group_ids=[group.group_id for group in await admin.list_groups()],
-            used=await _used_topics(admin, app),
+            used=_used_topics(app, comparison),
             confirmed=options.internal_topic,
             kept={*options.keep_topic, *options.input_topic, *sources, *app.other_topics},
         )
     )
     if unknown := [name for name in (*options.input_topic, *options.keep_topic) if name not in counts]:
         raise CommandFailed(f"the topic {unknown[0]} does not exist")
-    inputs = options.input_topic or sources
-    offsets = await _offsets(
-        admin, options.to, [TopicPartition(name, index) for name in sorted(inputs) for index in range(counts[name])], options.timeout
-    )
+    input_counts = {name: counts[name] for name in (*sources, *options.input_topic)}
+    if comparison is None:
+        inputs = await _inputs_by_id(admin, app, input_counts, topics.deleted, committed.values())
+    else:
+        inputs = Inputs(
+            partition_counts=input_counts, tables=app.tables & sources, joined=joined_inputs(comparison), of_state=state_inputs(comparison)
+        )
+    rewind = await plan_rewind(admin, options, app.id, inputs)
+    require_accepted(rewind.missing_input, options, f"reset {app.id}", "keep the state")
+    offsets = rewind.offsets
     rows = plan_rows(offsets, topics.deleted, state)
     if not rows:
         raise CommandFailed(f"the application {app.id} has no offsets, internal topics or local state")
     report = Report(lines_of(options.output, PLAN_COLUMNS, rows), notes=[f"kept {name}: {why}" for name, why in topics.kept.items()])
+    report.notes += [*rewind.notes, *(f"warning: {reason}" for reason in rewind.missing_input)]
     if options.dry_run:
         report.notes.append("dry run: nothing was changed")
         return report
@@ -170,7 +183,7 @@ async def _reset(admin: AdminClient, options: argparse.Namespace, app: _Applicat
     if await check_inactive(admin, app.id) == STREAMS:
         report.notes.append(f"a streams group keeps its topology; if that has changed, also run `odradek group delete {app.id}`")
     deletes_state = not all(map(is_position_topic, topics.deleted))
-    if deletes_state and not options.keep_topic and (others := sources.difference(inputs)):
+    if deletes_state and not options.keep_topic and (others := sources.difference(one.topic for one in offsets)):
         # The other inputs keep their offsets but not their metadata, whose stream times would make the rewound records late.
         current = (await admin.committed_offsets([app.id])).all()[app.id]
         offsets |= {one: found.offset for one, found in current.items() if one.topic in others and found.metadata}
@@ -187,16 +200,42 @@ async def _reset(admin: AdminClient, options: argparse.Namespace, app: _Applicat
     return report
 
 
-async def _used_topics(admin: AdminClient, app: _Application) -> frozenset[str] | None:
-    """An unnamed store can be deployed under another name than the program generates."""
-    if app.program is None or app.internal_topics is None:
+async def _compare(admin: AdminClient, app: _Application) -> Comparison | None:
+    if app.program is None:
         return None
     from odradek.streams.runtime.checks.deployment_check import DeploymentCheck
-    from odradek.streams.runtime.group.topology_topics import subtopology_topics
 
     topology, clients = app.program
-    parts = subtopology_topics((await DeploymentCheck(topology, clients, admin).compare_stores()).topology, clients.settings)
+    return await DeploymentCheck(topology, clients, admin).compare_stores()
+
+
+def _used_topics(app: _Application, comparison: Comparison | None) -> frozenset[str] | None:
+    """An unnamed store can be deployed under another name than the program generates."""
+    if app.program is None or app.internal_topics is None or comparison is None:
+        return None
+    from odradek.streams.runtime.group.topology_topics import subtopology_topics
+
+    parts = subtopology_topics(comparison.topology, app.program[1].settings)
     return app.internal_topics.union(*([*part.changelogs, *part.repartition_sources] for part in parts))
+
+
+async def _inputs_by_id(
+    admin: AdminClient, app: _Application, counts: Mapping[str, int], deleted: Collection[str], committed: Iterable[Committed]
+) -> Inputs:
+    """If the application has state, every input may have contributed to it."""
+    from odradek.services.core.offset_values import value_name
+    from odradek.streams.edits.deployed import LOST_INPUT
+    from odradek.streams.edits.manifest import REPARTITION, read_manifests
+    from odradek.streams.runtime.positions.offset_metadata import decode_offset_metadata
+    from odradek.streams.runtime.positions.position_reader import recreated_inputs
+
+    values = {name: value for found in committed for name, value in decode_offset_metadata(found.metadata or "")[1].items()}
+    # A store without a changelog appears only in the offset metadata.
+    has_store = any(recorded.manifest.kind != REPARTITION for recorded in read_manifests(values).values())
+    if not has_store and not any(name.endswith("-changelog") for name in deleted):
+        return Inputs(partition_counts=counts, tables=None, of_state=StateInputs(topics=()))
+    lost = await recreated_inputs(admin, app.id) | {name for name in counts if value_name(LOST_INPUT, name) in values}
+    return Inputs(partition_counts=counts, tables=None, of_state=StateInputs(topics=counts, lost=lost))
 
 
 def plan_rows(offsets: Mapping[TopicPartition, int], deleted: Collection[str], state: list[LockedDirectory]) -> list[Row]:
@@ -214,8 +253,3 @@ def _inputs(app: _Application, existing: Collection[str], committed: Collection[
     matching = {name for name in existing if not name.startswith("__") and any(pattern.fullmatch(name) for pattern in app.patterns)}
     matching = {name for name in matching if not is_position_topic(name)}
     return (matching | app.inputs.intersection(existing)) - app.internal_topics
-
-
-async def _offsets(admin: AdminClient, where: Position, partitions: list[TopicPartition], timeout_ms: int) -> dict[TopicPartition, int]:
-    finder = OffsetFinder(admin.requester, timeout_ms / 1_000, IsolationLevel.READ_UNCOMMITTED)
-    return await finder.offsets(where, partitions, lambda warning: print(f"warning: {warning}", file=sys.stderr))
