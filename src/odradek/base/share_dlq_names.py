@@ -17,6 +17,8 @@ PREFIX: Final = "__dlq"
 # The topics that `odradek dlq` keeps for a DLQ have one of these roles in their prefix, as in `__dlq-retry.GROUP.TOPIC`.
 RETRY_ROLE: Final = "retry"
 RESOLVED_ROLE: Final = "resolved"
+# The offsets of the group `GROUP.dead-letters` record which of a group's dead letters are resolved.
+GROUP_SUFFIX: Final = ".dead-letters"
 GROUP_CHARACTERS_MAX: Final = 40
 _NAME_CHARACTERS_MAX: Final = 249
 SOURCE_CHARACTERS_MAX: Final = _NAME_CHARACTERS_MAX - len(f"{PREFIX}-{RESOLVED_ROLE}..") - GROUP_CHARACTERS_MAX

@@ -8,18 +8,20 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection, Mapping
 
+from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
 from odradek.base.name_lists import counted
-from odradek.base.share_dlq_names import group_part, group_part_of, is_share_dlq
+from odradek.base.share_dlq_names import GROUP_SUFFIX, group_part, group_part_of, is_share_dlq
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.group_description import SHARE
 from odradek.client.connection.core.cluster import TopicDescription
 from odradek.client.consumer.core.skipped_records import REPORTED_MS
 from odradek.client.dead_letters.core.letter import Owner, OwnerKind
 from odradek.client.dead_letters.core.queue import Queue
+from odradek.client.errors import BrokerError
 from odradek.health.readings import Readings
 from odradek.health.verdict import Level, Line, Problem
-from odradek.toolkit.dead_letters.resolution import GROUP_SUFFIX, read_queue
+from odradek.toolkit.dead_letters.resolution import read_queue
 
 
 async def check_queues(readings: Readings, line: Line) -> None:
@@ -52,17 +54,26 @@ async def _open_counts(
     partitions = [TopicPartition(topic.name, index) for topic in dlqs for index in topic.partitions]
     if not partitions:
         return {}
-    # Only a group with stored state has resolved jobs. A request for a group that the user may not list would be audited.
-    owners = [name.removesuffix(GROUP_SUFFIX) for name in group_ids if name.endswith(GROUP_SUFFIX)]
+    # A user who may list a group or its state may read that state. A request for any other group would be audited.
+    owners = [name.removesuffix(GROUP_SUFFIX) for name in group_ids]
     owner_by_part = {group_part(name): Owner(OwnerKind.SHARE_GROUP, name) for name in owners}
-    readings = [read_queue(admin, topic, owner) for topic in dlqs if (owner := owner_by_part.get(group_part_of(topic.name)))]
-    queues = {queue.topic: queue for queue in await asyncio.gather(*readings)}
+    readings = [_readable_queue(admin, topic, owner) for topic in dlqs if (owner := owner_by_part.get(group_part_of(topic.name)))]
+    queues = {queue.topic: queue for queue in await asyncio.gather(*readings) if queue is not None}
     starts = (await admin.offsets_at(partitions, EARLIEST_TIMESTAMP, timeout_s=timeout_s)).all()
     ends = (await admin.offsets_at(partitions, LATEST_TIMESTAMP, timeout_s=timeout_s)).all()
     counts = dict.fromkeys((topic.name for topic in dlqs), 0)
     for partition in partitions:
         counts[partition.topic] += _open_count(queues.get(partition.topic), partition.partition, starts[partition], ends[partition])
     return counts
+
+
+async def _readable_queue(admin: AdminClient, topic: TopicDescription, owner: Owner) -> Queue | None:
+    try:
+        return await read_queue(admin, topic, owner)
+    except BrokerError as error:
+        if error.code != ErrorCode.GROUP_AUTHORIZATION_FAILED:
+            raise
+        return None
 
 
 def _open_count(queue: Queue | None, index: int, start: int, end: int) -> int:

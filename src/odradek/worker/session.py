@@ -23,8 +23,10 @@ from odradek.client.blocking.consumer import Consumer as BlockingConsumer
 from odradek.client.connection.connector import TokenSource
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.errors import BrokerError
+from odradek.client.grants import grant_advice, is_denial
 from odradek.client.processing.core.options import ProcessOptions
 from odradek.client.processing.core.statistics import ProcessingStatistics
+from odradek.client.processing.dead_letter_topic import processing_grants
 from odradek.client.processing.hung_handlers import OVERDUE_S
 from odradek.client.processing.run import STOP_SHARE_FOR_HANDLERS
 from odradek.client.producer.failures import log_failure
@@ -95,8 +97,17 @@ class Session:
                 calls = HandlerCalls(self.job.handler, self.job.serialize, OutputWriter(producer), self.job.options.timeout_s)
                 stack.push_async_callback(calls.close)
                 await self._consume(calls)
+        except BrokerError as error:
+            if not is_denial(error) or (advice := self._grant_advice()) in error.message:
+                raise
+            raise BrokerError(error.code, f"{error.message.rstrip('.')}; {advice}") from error
         finally:
             self.has_ended = True
+
+    def _grant_advice(self) -> str:
+        """The command omits the topics that a pattern selects, and those that the handler sends to."""
+        sources = [] if isinstance(self.job.topics, re.Pattern) else self.job.topics
+        return grant_advice(self.settings.consumer, processing_grants(sources, self.settings.group_id, self._arguments["dead_letter"]))
 
     async def _check_topics(self, admin: Admin) -> None:
         """This is also the wait for the cluster, which a stop ends immediately."""

@@ -10,6 +10,7 @@ from collections.abc import Coroutine, Mapping
 from typing import TYPE_CHECKING, Final
 
 from odradek.base.error_codes import ErrorCode, error_entry
+from odradek.broker.access.dlq_state import may_read_dlq_state
 from odradek.broker.handlers import unsupported as refusals
 from odradek.broker.requests.context import RequestContext
 from odradek.controller.topic_names import GROUP_METADATA_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC
@@ -65,6 +66,8 @@ def _rejected(node: Node, key_type: int, keys: list[str], context: RequestContex
     if access is None:
         return {}
     kind, code = RIGHT_BY_KEY_TYPE[key_type]
+    if key_type == GROUP:
+        keys = [key for key in keys if not may_read_dlq_state(access, context, key)]
     return {key: code for key in keys if not access.may(context, AclOperation.DESCRIBE, kind, key)}
 
 

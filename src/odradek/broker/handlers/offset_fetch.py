@@ -12,6 +12,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.base.identifiers import ZERO_UUID
 from odradek.base.steps import Steps, filter_in_steps, map_in_steps
+from odradek.broker.access.dlq_state import may_read_dlq_state
 from odradek.broker.groups.offsets_path import offset_fetch_error
 from odradek.broker.requests.context import RequestContext
 from odradek.coordinator.shard import Unfinished
@@ -55,7 +56,7 @@ async def _fetch(
     node: Node, group: OffsetFetchRequestGroup, context: RequestContext, *, is_stable_required: bool
 ) -> OffsetFetchResponseGroup:
     access = node.access
-    if access is not None and not access.may(context, AclOperation.DESCRIBE, ResourceKind.GROUP, group.group_id):
+    if access is not None and not _may_fetch(access, group, context):
         return _refused_group(group, ErrorCode.GROUP_AUTHORIZATION_FAILED, context)
     has_topic_ids = context.api_version >= OFFSET_FETCH_TOPIC_ID_SINCE
     unknown: list[OffsetFetchResponseTopics] = []
@@ -88,6 +89,14 @@ async def _fetch(
         fetched.topics = await node.slices.finish(filter_in_steps(lambda topic: is_visible(topic.name), fetched.topics))
     fetched.topics += unknown
     return fetched
+
+
+def _may_fetch(access: Access, group: OffsetFetchRequestGroup, context: RequestContext) -> bool:
+    """A request with topic ids has no names, so it needs an ACL of the group itself."""
+    topics = group.topics
+    if topics is not None and len(topics) == 1 and may_read_dlq_state(access, context, group.group_id, topics[0].name or ""):
+        return True
+    return access.may(context, AclOperation.DESCRIBE, ResourceKind.GROUP, group.group_id)
 
 
 def _without_hidden(

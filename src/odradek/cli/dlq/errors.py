@@ -7,10 +7,10 @@ from collections import defaultdict
 from typing import Final
 
 from odradek.cli.common.cluster_command import Report, add_watch_argument, look
+from odradek.cli.dlq.access import Action
 from odradek.cli.dlq.arguments import add_connection_arguments, add_selection_arguments, selection_of
 from odradek.cli.dlq.formats import rows_report, time_text
-from odradek.cli.dlq.topic_scan import start_scan
-from odradek.client.admin.admin_client import AdminClient
+from odradek.cli.dlq.topic_scan import TopicScan, with_scan
 from odradek.client.dead_letters.core.letter import Owner
 from odradek.client.dead_letters.core.summary import Summary
 
@@ -26,8 +26,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(options: argparse.Namespace) -> int:
     selection = selection_of(options)
 
-    async def report(admin: AdminClient) -> Report:
-        scan = await start_scan(admin, options, options.topic)
+    async def report(scan: TopicScan) -> Report:
         summaries: defaultdict[Owner, Summary] = defaultdict(Summary)
         async for _, found in scan.pages(selection):
             for queue, letter in found:
@@ -51,4 +50,4 @@ def run(options: argparse.Namespace) -> int:
         listed.notes += await scan.expiry_notes()
         return listed
 
-    return look(options, report)
+    return look(options, with_scan(options, Action.READ, report))

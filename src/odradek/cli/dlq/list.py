@@ -8,6 +8,7 @@ from contextlib import aclosing
 from typing import Final
 
 from odradek.cli.common.cluster_command import Report, add_watch_argument, failed, look
+from odradek.cli.dlq.access import Action, NeededAccess
 from odradek.cli.dlq.arguments import add_connection_arguments
 from odradek.cli.dlq.connectors import Connectors
 from odradek.cli.dlq.formats import rows_report, time_text
@@ -19,6 +20,7 @@ from odradek.client.connection.core.cluster import TopicDescription
 from odradek.client.dead_letters.core.letter import UNKNOWN_OWNER, Owner
 from odradek.client.dead_letters.core.summary import Summary
 from odradek.client.errors import ClientError
+from odradek.client.grants import is_denial
 from odradek.toolkit.dead_letters.discovery import likely_topics, newest_ranges, readable_topics
 from odradek.toolkit.dead_letters.reading import read_pages, stored_ranges
 
@@ -40,8 +42,9 @@ def run(options: argparse.Namespace) -> int:
         notes: list[str] = []
         failures: list[CommandFailed] = []
         for name in options.topics or await _discover(admin, connectors, failures):
+            access = NeededAccess(options, name, Action.READ)
             try:
-                scan = await start_scan(admin, options, name, connectors)
+                scan = await start_scan(admin, options, name, access, connectors)
                 expiry_notes = await scan.expiry_notes()
                 rows += await _rows(scan, expires=bool(expiry_notes))
                 notes += expiry_notes
@@ -49,8 +52,8 @@ def run(options: argparse.Namespace) -> int:
                 failures.append(CommandFailed(f"{name}: {failure.what}", why=failure.why, help_line=failure.help_line))
             except ClientError as error:
                 if len(options.topics) == 1:
-                    raise
-                failures.append(failed(name, error))
+                    raise access.failure(error) from error
+                failures.append(failed(name, error, access.failure(error).help_line if is_denial(error) else None))
         listed = rows_report(options.output, COLUMNS, rows, none="no dead letters were found; name the topic if its name is unusual")
         return Report(listed.lines, failures, done_count=len(rows), notes=[*(() if failures else listed.notes), *notes])
 

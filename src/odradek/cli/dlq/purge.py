@@ -7,10 +7,10 @@ from contextlib import aclosing
 
 from odradek.base.identifiers import TopicPartition
 from odradek.cli.common.cluster_command import Report, add_change_arguments, change, is_wanted, not_wanted
+from odradek.cli.dlq.access import Action
 from odradek.cli.dlq.arguments import add_connection_arguments
-from odradek.cli.dlq.topic_scan import TopicScan, start_scan
+from odradek.cli.dlq.topic_scan import TopicScan, with_scan
 from odradek.cli.topic.arguments import refused, results
-from odradek.client.admin.admin_client import AdminClient
 from odradek.client.dead_letters.core.selection import IdRange, Selection
 
 
@@ -21,14 +21,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    async def effect(admin: AdminClient) -> Report:
-        scan = await start_scan(admin, options, options.topic)
+    async def effect(scan: TopicScan) -> Report:
         starts = {partition: await _first_open_offset(scan, partition) for partition in scan.ranges}
         counts = {partition: start - scan.ranges[partition].first for partition, start in starts.items()}
         deletions = {partition: start for partition, start in starts.items() if counts[partition] and not options.dry_run}
         if deletions and not is_wanted(options, f"Delete {sum(counts.values()):,} offsets of resolved records from {options.topic}?"):
             return not_wanted()
-        errors = (await admin.delete_records(deletions)).refused if deletions else {}
+        errors = (await scan.admin.delete_records(deletions)).refused if deletions else {}
         rows: list[dict[str, object]] = [
             {
                 "topic": partition.topic,
@@ -42,7 +41,7 @@ def run(options: argparse.Namespace) -> int:
         ]
         return results(options.output, rows, [refused(str(partition), "cannot be purged", error) for partition, error in errors.items()])
 
-    return change(options, effect)
+    return change(options, with_scan(options, Action.PURGE, effect))
 
 
 async def _first_open_offset(scan: TopicScan, partition: TopicPartition) -> int:

@@ -20,7 +20,7 @@ from typing import Final, final
 from odradek.base.errors import OdradekError
 from odradek.base.identifiers import TopicPartition
 from odradek.base.stop_signals import stop_signals
-from odradek.cli.common.chosen_cluster import failure_of, settings_for
+from odradek.cli.common.chosen_cluster import settings_for
 from odradek.cli.common.cluster_command import CLIENT_ID, Report
 from odradek.cli.dlq.formats import printable, records_text
 from odradek.cli.dlq.topic_scan import TopicScan
@@ -119,7 +119,7 @@ class Resolving:
             try:
                 await self._resolve_all(verb, step, step_size)
             except (CommandFailed, OdradekError) as error:
-                self.failures.append(failure_of(error))
+                self.failures.append(self._scan.access.failure(error))
             await self._store_last()
         if self.interrupted.is_set():
             help_line = "repeat the command for the remaining records"

@@ -9,14 +9,14 @@ from functools import partial
 from typing import Final
 
 from odradek.cli.common.cluster_command import Report, change, is_wanted, not_wanted
+from odradek.cli.dlq.access import Action
 from odradek.cli.dlq.arguments import add_resolving_arguments, explicit_selection_of
 from odradek.cli.dlq.formats import printable, records_text
 from odradek.cli.dlq.resolving import Resolving, Selected, count_selected, new_producer, outcome_report
 from odradek.cli.dlq.retry_checks import checked_route
 from odradek.cli.dlq.share_retry import has_whole_job, requeue
-from odradek.cli.dlq.topic_scan import TopicScan, start_scan
+from odradek.cli.dlq.topic_scan import TopicScan, with_scan
 from odradek.cli.problems import CommandFailed
-from odradek.client.admin.admin_client import AdminClient
 from odradek.client.dead_letters.core.letter import DeadLetter, OwnerKind
 from odradek.client.dead_letters.core.queue import Queue
 from odradek.client.dead_letters.core.retry_route import RetryRoute
@@ -36,8 +36,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(options: argparse.Namespace) -> int:
     selection = explicit_selection_of(options)
 
-    async def effect(admin: AdminClient) -> Report:
-        scan = await start_scan(admin, options, options.topic)
+    async def effect(scan: TopicScan) -> Report:
         selected = await count_selected(scan, selection)
         if selected is None:
             return outcome_report(options, None, 0, "would be retried" if options.dry_run else "retried")
@@ -56,14 +55,14 @@ def run(options: argparse.Namespace) -> int:
             await _retry_in_connect(scan, resolving)
             return resolving.report("retried")
         # A user who cannot store the outcome must fail before any record is written.
-        await store_queue(admin, scan.topic, selected.queue, partial(new_producer, options))
+        await store_queue(scan.admin, scan.topic, selected.queue, partial(new_producer, options))
         if is_share_group:
             route = await requeue(scan, resolving, selected.queue, step_size=STEP_RECORDS)
         if route is not None:
             await _resend(options, resolving, route)
         return resolving.report("retried")
 
-    return change(options, effect)
+    return change(options, with_scan(options, Action.RETRY, effect))
 
 
 def _explain_connector_retry(selected: Selected) -> None:

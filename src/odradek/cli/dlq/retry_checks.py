@@ -32,6 +32,7 @@ async def checked_route(scan: TopicScan, selected: Selected) -> RetryRoute:
         raise CommandFailed(what, help_line="select the others with --origin")
     route = RetryRoute(scan.topic.name, owner.name, await _group_topics(admin))
     targets = sorted({route.target(origin.topic) for origin in selected.origins})
+    scan.access.targets = targets
     route.check(selected.origins, (await admin.describe_topics(targets)).topics)
     await reject_followed_tables(admin, route, targets)
     print(f"note: the records are appended to {', '.join(targets)}, after any newer records with the same key", file=sys.stderr)

@@ -11,12 +11,12 @@ from typing import Final
 
 from odradek.cli.common.cluster_command import Report, perform
 from odradek.cli.common.cluster_registry import add_registry_argument, registry_of
+from odradek.cli.dlq.access import Action
 from odradek.cli.dlq.arguments import add_connection_arguments, add_selection_arguments, selection_of
 from odradek.cli.dlq.formats import records_text, rows_report, time_text
-from odradek.cli.dlq.topic_scan import OpenLetter, start_scan
+from odradek.cli.dlq.topic_scan import OpenLetter, TopicScan, with_scan
 from odradek.cli.output.table import JSON, Row, json_lines
 from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.client.admin.admin_client import AdminClient
 from odradek.client.consumer.core.consumer_record import ConsumerRecord
 from odradek.client.dead_letters.core.letter import STREAMS_PREFIX
 from odradek.client.processing.core.dead_letter import HEADER_PREFIX
@@ -42,8 +42,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(options: argparse.Namespace) -> int:
     selection, limit, decode = selection_of(options), _limit(options), _decoder(options)
 
-    async def report(admin: AdminClient) -> Report:
-        scan = await start_scan(admin, options, options.topic)
+    async def report(scan: TopicScan) -> Report:
         table: list[Row] = []
         notes = await scan.expiry_notes()
         count = unclear_count = 0
@@ -68,7 +67,7 @@ def run(options: argparse.Namespace) -> int:
         listed.notes += notes
         return listed
 
-    return perform(options, report)
+    return perform(options, with_scan(options, Action.READ, report))
 
 
 def _limit(options: argparse.Namespace) -> int:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine
 from contextlib import aclosing
 from typing import Final, NamedTuple, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.cli.common.chosen_cluster import TOPIC_NAMES
+from odradek.cli.common.cluster_command import Report
+from odradek.cli.dlq.access import Action, NeededAccess
 from odradek.cli.dlq.connectors import Connectors
 from odradek.cli.output.status_line import status_line
 from odradek.cli.problems import CommandFailed
@@ -18,7 +20,8 @@ from odradek.client.dead_letters.core.letter import UNKNOWN_OWNER, DeadLetter, O
 from odradek.client.dead_letters.core.queue import LetterPage, Queue
 from odradek.client.dead_letters.core.selection import Selection
 from odradek.client.dead_letters.retention import read_expiry
-from odradek.client.errors import BrokerError
+from odradek.client.errors import BrokerError, ClientError
+from odradek.client.grants import is_denial
 from odradek.toolkit.dead_letters.reading import Ranges, read_pages, stored_ranges
 from odradek.toolkit.dead_letters.resolution import read_queue
 
@@ -36,8 +39,15 @@ class TopicScan:
     """`ranges` are fixed at the start, so a retried record that fails again is not retried again. `queues` grows as owners are found."""
 
     def __init__(
-        self, admin: AdminClient, options: argparse.Namespace, connectors: Connectors, topic: TopicDescription, ranges: Ranges
+        self,
+        admin: AdminClient,
+        options: argparse.Namespace,
+        connectors: Connectors,
+        topic: TopicDescription,
+        ranges: Ranges,
+        access: NeededAccess,
     ) -> None:
+        self.access = access
         self.admin = admin
         self.options = options
         self.connectors = connectors
@@ -62,7 +72,11 @@ class TopicScan:
         try:
             async with aclosing(read_pages(self.admin, ranges, self.options.timeout / 1_000)) as pages:
                 async for page in pages:
-                    for owner in {letter.owner for letter in page.letters} - self._queues_by_named_owner.keys():
+                    new_owners = {letter.owner for letter in page.letters} - self._queues_by_named_owner.keys()
+                    for owner in new_owners:
+                        if self._is_wanted(owner):
+                            self.access.add(owner, page.letters)
+                    for owner in new_owners:
                         self._queues_by_named_owner[owner] = await self._queues_for(owner)
                     found = [
                         OpenLetter(queue, letter)
@@ -108,7 +122,26 @@ class TopicScan:
         return [] if expiry is None else [f"warning: {expiry.sentence}; to keep them, run `{expiry.remedy}`"]
 
 
-async def start_scan(admin: AdminClient, options: argparse.Namespace, name: str, connectors: Connectors | None = None) -> TopicScan:
+def with_scan(
+    options: argparse.Namespace, action: Action, command: Callable[[TopicScan], Awaitable[Report]]
+) -> Callable[[AdminClient], Coroutine[None, None, Report]]:
+    """Run `command` on the DLQ that `options` name. A denial fails with the command that grants the ACLs."""
+
+    async def run(admin: AdminClient) -> Report:
+        access = NeededAccess(options, options.topic, action)
+        try:
+            return await command(await start_scan(admin, options, options.topic, access))
+        except ClientError as error:
+            if not is_denial(error):
+                raise
+            raise access.failure(error) from error
+
+    return run
+
+
+async def start_scan(
+    admin: AdminClient, options: argparse.Namespace, name: str, access: NeededAccess, connectors: Connectors | None = None
+) -> TopicScan:
     """Raises CommandFailed and ClientError."""
     topic = (await admin.describe_topics([name])).topics[name]
     if topic.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
@@ -116,4 +149,4 @@ async def start_scan(admin: AdminClient, options: argparse.Namespace, name: str,
     if topic.error_code != ErrorCode.NONE:
         raise BrokerError(topic.error_code, f'topic "{name}" cannot be read')
     ranges = await stored_ranges(admin, topic, options.timeout / 1_000)
-    return TopicScan(admin, options, connectors or Connectors(options), topic, ranges)
+    return TopicScan(admin, options, connectors or Connectors(options), topic, ranges, access)

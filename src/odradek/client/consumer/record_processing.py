@@ -289,7 +289,9 @@ class RecordProcessing(RecordStream[KeyOrBytes, ValueOrBytes]):
     def _dead_letter_topic(self, name: str) -> DeadLetterTopic:
         from odradek.client.processing.dead_letter_topic import DeadLetterTopic
 
-        return DeadLetterTopic(name, self._settings, self._connector, self._requester.pool.rng, self._time_ns, self._group_id)
+        subscription = self._topics.subscription
+        sources = () if subscription is None else subscription.names
+        return DeadLetterTopic(name, self._settings, self._connector, self._requester.pool.rng, self._time_ns, self._group_id, sources)
 
     def _check_not_processing(self, action: str) -> None:
         if self._run is not None:

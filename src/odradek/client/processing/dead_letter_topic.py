@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from typing import Final, final
 
@@ -14,6 +14,7 @@ from odradek.client.connection.connector import Connector
 from odradek.client.consumer.core.consumer_record import ConsumerRecord
 from odradek.client.dead_letters.retention import create_dlq_topic
 from odradek.client.errors import BrokerError, BufferFull
+from odradek.client.grants import Grant, grant_advice, is_denial
 from odradek.client.processing.core.dead_letter import SHORT_TEXT_BYTES_MAX, TEXT_BYTES_MAX, Stage, dead_letter_headers
 from odradek.client.producer.failures import log_failure
 from odradek.client.producer.producer import Producer
@@ -35,13 +36,32 @@ _PRODUCER_SETTINGS: Final = {
 }
 
 
+def processing_grants(sources: Collection[str], group_id: str | None, dead_letter_topic: str | None) -> list[Grant]:
+    """The ACLs that `Consumer.process` needs."""
+    grants = [("--read", topic) for topic in sorted(sources)]
+    if group_id is not None:
+        grants.append(("--read", f"group:{group_id}"))
+    if dead_letter_topic is not None:
+        grants += [("--create", dead_letter_topic), ("--write", dead_letter_topic)]
+    return grants
+
+
 @final
 class DeadLetterTopic:
     """Implements `DeadLetterWriter`. The producer starts with the first dead letter."""
 
     def __init__(
-        self, name: str, settings: Settings, connector: Connector, rng: random.Random, time_ns: Callable[[], int], group_id: str | None
+        self,
+        name: str,
+        settings: Settings,
+        connector: Connector,
+        rng: random.Random,
+        time_ns: Callable[[], int],
+        group_id: str | None,
+        sources: Collection[str] = (),
     ) -> None:
+        """`sources` are the consumer's topics, for the command that grants its ACLs."""
+        self._sources = sources
         self.name = name
         self._settings = settings
         self._connector = connector
@@ -55,13 +75,17 @@ class DeadLetterTopic:
         async with Admin(settings=self._shared_settings(ADMIN_SETTINGS), connector=self._connector, rng=self._rng) as admin:
             described = (await admin.describe_topics([self.name])).topics.get(self.name)
             code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if described is None else described.error_code
-            if code in (ErrorCode.TOPIC_AUTHORIZATION_FAILED, ErrorCode.INVALID_TOPIC_EXCEPTION):
-                raise BrokerError(code, f"the dead-letter topic {self.name!r} cannot be used; check its name, and allow Write on it")
+            if code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
+                raise self._denied("use")
+            if code == ErrorCode.INVALID_TOPIC_EXCEPTION:
+                raise BrokerError(code, f"the dead-letter topic {self.name!r} has an invalid name")
             if code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
                 return
             try:
                 await create_dlq_topic(admin, self.name, NewTopic())
             except BrokerError as error:
+                if is_denial(error):
+                    raise self._denied("create") from error
                 problem = f"the dead-letter topic {self.name!r} does not exist, and could not be created; create it: {error.message}"
                 raise BrokerError(error.code, problem) from error
 
@@ -71,9 +95,17 @@ class DeadLetterTopic:
         try:
             await self._send(record, headers(text_bytes_max=TEXT_BYTES_MAX))
         except BrokerError as rejection:
+            if is_denial(rejection):
+                raise self._denied("write to") from rejection
             if rejection.code != ErrorCode.MESSAGE_TOO_LARGE:
                 raise
             await self._send_shortened(record, headers(text_bytes_max=SHORT_TEXT_BYTES_MAX))
+
+    def _denied(self, action: str) -> BrokerError:
+        advice = grant_advice(self._settings.given, processing_grants(self._sources, self._group_id, self.name))
+        return BrokerError(
+            ErrorCode.TOPIC_AUTHORIZATION_FAILED, f"not authorized to {action} the dead-letter topic {self.name!r}; {advice}"
+        )
 
     async def _send_shortened(self, record: ConsumerRecord, headers: list[Header]) -> None:
         try:

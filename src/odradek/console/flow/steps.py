@@ -7,13 +7,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
+from odradek.base.share_dlq_names import GROUP_SUFFIX
 from odradek.client.admin.core.group_description import SHARE
 from odradek.console.dead_letters.finder import GroupQueue
 from odradek.console.flow.model import DLQ, Drop, Kind, Step
 from odradek.console.view.formats import counted
 from odradek.health.group_names import is_internal_topic, query_id
 from odradek.health.sample import GroupSample
-from odradek.toolkit.dead_letters.resolution import GROUP_SUFFIX
 
 _ADD_INSTANCES: Final = "Run each instance with --listen PORT, and pass --streams URL to odradek up or odradek console."
 _INPUTS_ONLY: Final = "Its output topics and dropped records are unknown."

@@ -17,9 +17,9 @@ from typing import Final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
-from odradek.base.share_dlq_names import RESOLVED_ROLE, companion_name
+from odradek.base.share_dlq_names import GROUP_SUFFIX, RESOLVED_ROLE, companion_name
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.admin.core.offset_calls import CommitOffsets, Committed
+from odradek.client.admin.core.offset_calls import CommitOffsets, Committed, FetchOffsets
 from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.client.connection.core.cluster import TopicDescription
 from odradek.client.connection.requester import Deadline
@@ -33,7 +33,6 @@ from odradek.client.processing.core.finished_offsets import FinishedOffsets, fro
 from odradek.client.producer.producer import Producer
 from odradek.toolkit.dead_letters.reading import read_pages, stored_ranges
 
-GROUP_SUFFIX: Final = ".dead-letters"
 COMMIT_TIMEOUT_S: Final = 30
 # The default of the brokers' offset.metadata.max.bytes.
 _METADATA_CHARACTERS_MAX: Final = 4_096
@@ -60,9 +59,10 @@ async def read_queue(admin: AdminClient, topic: TopicDescription, owner: Owner) 
     """Raises ClientError."""
     queue = Queue(topic.name, owner)
     group_id = state_group(topic.name, owner)
+    # The offsets of an automatic DLQ need no ACL of this group, but only if the request names the topic.
+    call = FetchOffsets(partitions=[TopicPartition(topic.name, index) for index in topic.partitions])
     with _naming(group_id):
-        committed = (await admin.committed_offsets([group_id])).single()
-    commits = {partition: commit for partition, commit in committed.items() if partition.topic == topic.name}
+        commits = (await admin.requester.ask(call, [group_id], Deadline.after(COMMIT_TIMEOUT_S))).single()
     if not commits:
         return queue
     for partition, stored in (await stored_ranges(admin, topic)).items():

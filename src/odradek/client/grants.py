@@ -1,0 +1,33 @@
+"""Finds the ACL denial that has caused an error, and builds the `odradek acl create` command that an error prints as its remedy."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from odradek.base.error_codes import ErrorCode
+from odradek.client.errors import BrokerError
+
+# An idempotent producer gets the cluster's error if its user may not write to any topic.
+_DENIALS: Final = (ErrorCode.TOPIC_AUTHORIZATION_FAILED, ErrorCode.GROUP_AUTHORIZATION_FAILED, ErrorCode.CLUSTER_AUTHORIZATION_FAILED)
+
+# An option of `odradek acl create` and its resource, such as `("--read", "group:mail")`.
+Grant = tuple[str, str]
+
+
+def is_denial(error: BaseException) -> bool:
+    """Whether a missing ACL of a topic or a group has caused `error`."""
+    cause: BaseException | None = error
+    while cause is not None:
+        if isinstance(cause, BrokerError) and cause.code in _DENIALS:
+            return True
+        cause = cause.__cause__
+    return False
+
+
+def grant_advice(settings: Mapping[str, object], grants: Iterable[Grant]) -> str:
+    """The command has USER unless the SASL settings name the user."""
+    user = str(settings.get("sasl.username") or "USER")
+    words = [word for grant in dict.fromkeys(grants) for word in grant]
+    return f"an administrator can grant the ACLs with `{shlex.join(['odradek', 'acl', 'create', '--user', user, *words])}`"
