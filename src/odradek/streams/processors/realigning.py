@@ -8,7 +8,7 @@ receivers hold each envelope until the watermarks of all inputs have reached it.
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
 from typing import Any, Final, NamedTuple
@@ -28,6 +28,9 @@ from odradek.streams.topology.nodes import SourceNode
 _HEAD: Final = struct.Struct(">qii")
 # Of two records with the same time, a table's goes first.
 _TABLE, _STREAM = b"\0", b"\1"
+# The kinds of committed values that have the times up to which a buffer has held and delivered its records.
+_HELD: Final = "held"
+_DELIVERED: Final = "delivered"
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,11 +135,18 @@ def receive_latest(times_name: str, origin: Origin, node: NodeContext) -> Proces
     return process
 
 
+def has_delivered(before: Mapping[str, int], current: Mapping[str, int]) -> bool:
+    """Whether a task has delivered the records that it held at an earlier commit. The arguments are the values of its offset metadata."""
+    held = {_DELIVERED + name.removeprefix(_HELD): time_ms for name, time_ms in before.items() if name.startswith(f"{_HELD}:")}
+    return all(current.get(name, -1) >= time_ms for name, time_ms in held.items())
+
+
 def receive_in_order(buffer_name: str, origin: Origin, node: NodeContext) -> Process:
     buffer: RealignBuffer = node.store(buffer_name)
     context, time, deliver, seal = node.context, node.time, _opener(origin, node), _sealer(node.context)
     own_name = (_TABLE if origin.source.is_table else _STREAM) + origin.label.encode()
     buffer.receivers[own_name] = deliver
+    held_name, delivered_name = value_name(_HELD, buffer_name), value_name(_DELIVERED, buffer_name)
 
     def process(key: Any, value: Any) -> None:
         saved = context.save()
@@ -147,6 +157,7 @@ def receive_in_order(buffer_name: str, origin: Origin, node: NodeContext) -> Pro
             deliver(envelope)
         else:
             buffer.add(own_name, envelope, now_ms)
+            context.offset_metadata[held_name] = max(context.timestamp, context.offset_metadata.get(held_name, -1))
         context.load(saved)
 
     def deliver_due() -> None:
@@ -154,6 +165,7 @@ def receive_in_order(buffer_name: str, origin: Origin, node: NodeContext) -> Pro
             if name not in buffer.receivers:
                 raise FatalError(f"the store {buffer_name} has records of the removed input {name[1:].decode()}; undo that edit")
             buffer.receivers[name](envelope)
+            context.offset_metadata[delivered_name] = time.now
 
     time.on_advance = deliver_due
     time.seen = max(time.seen, buffer.newest_time())

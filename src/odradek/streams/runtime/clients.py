@@ -19,6 +19,7 @@ from odradek.streams.settings import CLIENT_ID, StreamsSettings
 
 if TYPE_CHECKING:
     from odradek.streams.runtime.cohort import Cohorts
+    from odradek.streams.runtime.fault_log import FaultLog
     from odradek.streams.runtime.group.write_lease import WriteLease
     from odradek.streams.runtime.time_sharing import TimeAccount
 
@@ -58,8 +59,12 @@ class Environment:
     # task. Otherwise the runtime stops it.
     reports_lost_input: bool = False
     # Whether the program is compared with its deployed state, and takes over its generated names. The runtime then also checks its ACLs,
-    # prepares its output topics and realigns its input. SQL does all that for its own plans.
+    # prepares its output topics and realigns its input.
     compares_program: bool = False
+    # Whether the runtime only adopts partitioners and realigns input. The application must have had this setting since its first start.
+    places_input: bool = False
+    # If set, this receives the faults of the state, and the application reports them in place of the runtime.
+    fault_log: FaultLog | None = None
 
     def now_ms(self) -> int:
         """The wall-clock time."""

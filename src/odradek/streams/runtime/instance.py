@@ -291,7 +291,7 @@ class Instance:
     async def _store_inputs(self, store: str) -> _StoreInputs:
         """A worker can run another topology than the program's: with deployed names, an adopted partitioner or realigned inputs."""
         self._part_with(store)
-        if not self._environment.compares_program:
+        if not (self._environment.compares_program or self._environment.places_input):
             return _inputs_of(self.topology, store)
         inputs: _StoreInputs = await self._workers[0].call(_worker_inputs, store)
         return inputs

@@ -30,6 +30,7 @@ from odradek.streams.edits.holders import list_holders
 from odradek.streams.runtime.checks.growth_guard import GrowthGuard
 from odradek.streams.runtime.checks.partitioner_check import PartitionerCheck
 from odradek.streams.runtime.clients import Clients
+from odradek.streams.runtime.fault_log import StateFault
 from odradek.streams.runtime.group.membership import Membership, TaskAssignment
 from odradek.streams.runtime.input_queues import by_partition
 from odradek.streams.runtime.internal_topics import report_incompatibility
@@ -97,7 +98,7 @@ class TaskSet:
         self._first_counts: dict[str, int] = {}
         self._is_changed = False
         self._holders = list_holders(factory.topology, clients.settings, is_detailed=clients.environment.compares_program)
-        self._partitioner_check = PartitionerCheck(factory.topology, self._consumer)
+        self._partitioner_check = PartitionerCheck(factory.topology, self._consumer, clients.environment.fault_log)
         self.growth_guard = GrowthGuard(
             factory.topology, self.running, self._partitioner_check.sample, is_exactly_once=clients.settings.is_exactly_once
         )
@@ -286,7 +287,7 @@ class TaskSet:
             self._warnings.add(f"existing sessions keep their former gap: {change}. To recompute them, reset the application")
             log.warning("existing sessions keep their former gap: %s", change, extra={"task": str(task_id), "help": _RECOMPUTE_HELP})
         if task.is_ahead_of_commit and not self._clients.settings.is_exactly_once:
-            self._warnings.add(f"records were processed again after a failure. {_REPEATED}")
+            self._note_fault("repeated", f"records were processed again after a failure. {_REPEATED}")
             log.warning("the state of a task includes records that it will process again: %s", _REPEATED, extra={"task": str(task_id)})
         self._check_expired_windows(task)
         plan = self._factory.watermarks
@@ -332,8 +333,8 @@ class TaskSet:
         covered_from_ms = self._clients.environment.now_ms() - self._clients.settings[ADDITIONAL_RETENTION_MS]
         for name in sorted(task.state.trimmed_stores):
             if min(task.core.context.stream_time, task.core.stores[name].time_limit) < covered_from_ms:
-                self._warnings.add(
-                    f"open windows of the store {name} may have expired from its changelog; raise {ADDITIONAL_RETENTION_MS.name}"
+                self._note_fault(
+                    "expired", f"open windows of the store {name} may have expired from its changelog; raise {ADDITIONAL_RETENTION_MS.name}"
                 )
                 log.warning("open windows may have expired from a changelog", extra={"task": str(task.id), "store": name})
         task.state.trimmed_stores.clear()
@@ -354,8 +355,14 @@ class TaskSet:
                 self._report_lost_input(partition, str(divergence))
 
     def _report_lost_input(self, partition: TopicPartition, reason: str) -> None:
-        self._warnings.add(f"results include records that topic {partition.topic} has lost; reset the application to remove them")
+        self._note_fault("lost", f"results include records that topic {partition.topic} has lost; reset the application to remove them")
         log.warning("an input has lost records that are already part of the results", extra={"reason": reason, "help": _RECOMPUTE_HELP})
+
+    def _note_fault(self, fault: StateFault, warning: str) -> None:
+        if (fault_log := self._clients.environment.fault_log) is None:
+            self._warnings.add(warning)
+        else:
+            fault_log.note(fault)
 
     def _share_cache(self) -> None:
         cores = [task.core for task in self.running.values() if task.core.stores]

@@ -66,15 +66,18 @@ class WorkerSupervisor:
         clock, settings = asyncio.get_running_loop().time, self._clients.settings
         deadline_s, has_warned = clock() + settings[TASK_TIMEOUT_MS] / 1_000, False
         suspects: set[str] = set()
+        environment = self._clients.environment
         while True:
             self._worker = self._new_worker(self._topology)
             if self._is_stopping:
                 return None
             try:
-                if self._clients.environment.compares_program:
+                if environment.compares_program or environment.places_input:
                     self._set_state(State.REBALANCING)
                     async with self._clients.admin() as admin:
-                        topology = await DeploymentCheck(self._topology, self._clients, admin).prepare_start(suspects)
+                        check = DeploymentCheck(self._topology, self._clients, admin)
+                        prepare = check.prepare_start if environment.compares_program else check.place_input
+                        topology = await prepare(suspects)
                     if topology is not self._topology:
                         self._worker = self._new_worker(topology)
                 return await self._worker.run()

@@ -99,7 +99,8 @@ def partitioner_problem(source: SourceNode, records: Iterable[RawRecord], partit
     if (record := misplaced(source.partitioner)) is None:
         return None
     if (name := next((name for name, each in KEY_PARTITIONERS.items() if misplaced(each) is None), None)) is None:
-        return record, "Pass the producer's function as partitioner= to the source, or repartition the records"
+        in_sql = "In SQL, run the query with CREATE ... AS SELECT, and read its result"
+        return record, f"Pass the producer's function as partitioner= to the source, or repartition the records. {in_sql}"
     fit = "fit" if len(keyed) >= _KEYS_TO_IDENTIFY else "may fit"
     origin = ", the default of librdkafka and confluent-kafka" if name == "crc32" else ""
     return record, f"""The keys {fit} {name}{origin}: pass partitioner="{name}" to the source, or in SQL set PARTITIONER='{name}'"""

@@ -7,7 +7,7 @@ records. The operators then receive what they would receive if all producers had
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from copy import copy
 from dataclasses import dataclass, replace
 from functools import partial
@@ -20,7 +20,7 @@ from odradek.streams.serdes.primitives import BYTES, LONG
 from odradek.streams.stores.key_value import KeyValueSpec
 from odradek.streams.stores.realign_buffer import RealignBufferSpec
 from odradek.streams.topology.key_partitioners import KeyPartitioner
-from odradek.streams.topology.keyed_inputs import KeyedInputs, source_label
+from odradek.streams.topology.keyed_inputs import PARTITIONER_NAMES, KeyedInputs, source_label
 from odradek.streams.topology.lineage import preloaded_nodes
 from odradek.streams.topology.nodes import ExpectedKeys, Node, ProcessorNode, SinkNode, SourceNode
 from odradek.streams.topology.topology import SubTopology, Topology
@@ -40,6 +40,11 @@ class Placement:
 def realigned_topic(label: str, partitioner: str) -> str:
     """The name without the application id. The topic's existence records that its input is realigned, and with which partitioner."""
     return f"{label}-realigned-{partitioner}-repartition"
+
+
+def realigned_labels(application_id: str, labels: Iterable[str], topics: Collection[str]) -> set[str]:
+    """The inputs whose repartition topic is among the existing `topics`."""
+    return {label for label in labels for name in PARTITIONER_NAMES if f"{application_id}-{realigned_topic(label, name)}" in topics}
 
 
 def placed_topology(program: Topology, placements: Iterable[tuple[KeyedInputs, Placement]]) -> Topology:

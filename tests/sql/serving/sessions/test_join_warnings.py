@@ -1,11 +1,9 @@
 """A client learns why a join misses records, without access to the server's log."""
 
-from contextlib import nullcontext
-
 import pytest
 from confluent_kafka import Producer
 
-from odradek.sql import SqlError, connect
+from odradek.sql import connect
 from tests.support.polling import eventually
 from tests.support.sql_server import sql_server
 
@@ -35,7 +33,7 @@ def create_sources(broker, sql, partitioner, order_times, table_properties=", PR
 
 @pytest.mark.parametrize(
     ("partitioner", "order_time", "advice", "count"),
-    [("murmur2", 1, "PRELOAD", 2), ("consistent", 3, "PARTITIONER='crc32'", 2), ("murmur2", 3, "", 0)],
+    [("murmur2", 1, "PRELOAD", 2), ("consistent", 3, "", 0), ("murmur2", 3, "", 0)],
 )
 def test_descriptions_of_a_persistent_query_have_each_warning_once(broker, sql, partitioner, order_time, advice, count):
     create_sources(broker, sql, partitioner, [order_time])
@@ -51,8 +49,7 @@ def test_descriptions_of_a_persistent_query_have_each_warning_once(broker, sql, 
         assert sql.execute(statement).warnings == [f"{query_id}: {one}" for one in warnings]
 
     sql.execute("SET 'ksql.dialect' = 'standard'")
-    with pytest.raises(SqlError, match="unexpected partition") if partitioner == "consistent" else nullcontext():
-        sql.execute("SELECT * FROM priced").fetchall()
+    assert [price for _, price in sql.execute("SELECT * FROM priced")] == [None if advice else 1] * 30
 
 
 def test_push_query_warns_if_the_stream_is_older_than_the_table(broker, sql):

@@ -10,14 +10,17 @@ import httpx
 import pytest
 from confluent_kafka import Producer
 
+from odradek.cli.main import main
 from odradek.sql import SqlError, connect
 from odradek.sql.engines.streaming import ordered_join
+from odradek.sql.runtime.ddl import commands
 from tests.sampling import random_seed
 from tests.support.polling import eventually, wait_until
 from tests.support.sql_server import DEFAULTS, ServerProcess, sql_server
 
 DAY_MS = 86_400_000
 KSQLDB = "SET 'ksql.dialect' = 'ksqldb'"
+CATCH_UP = "SET 'ksql.query.pull.catch.up.ms' = '60000'"
 PARTITIONERS = ("murmur2", "consistent", "fnv1a")
 SUMS = "(SELECT id, SUM(n) AS n FROM b GROUP BY id) c"
 PRICED = "CREATE STREAM priced AS SELECT o.id AS id, o.n AS n, p.n AS price FROM orders o LEFT JOIN prices p ON o.id = p.id"
@@ -156,6 +159,30 @@ def test_stream_that_starts_before_its_table_needs_preload(broker, sql, preload,
     assert rows(sql, "SELECT n, price FROM priced") == [(1, first_price), (2, 7)]
 
 
+@pytest.mark.parametrize(
+    ("prices", "properties"),
+    [
+        ([("other", 1, 500), ("a", 7, 2_000)], ""),
+        ([("a", 1, 500), ("a", 7, 2_000)], ""),
+        ([("other", 500, 1), ("a", 2_000, 1)], ", TIMESTAMP='n'"),
+    ],
+)
+def test_old_row_does_not_hide_that_the_table_is_newer_than_the_stream(broker, sql, prices, properties):
+    declare(broker, sql, "STREAM", "orders", [("a", 1, 1_000)])
+    declare(broker, sql, "TABLE", "prices", prices, properties=properties)
+
+    with pytest.raises(SqlError, match="PRELOAD = TRUE"):
+        sql.execute(f"{KSQLDB}; {PRICED}")
+
+
+def test_timestamp_column_shows_that_the_table_is_older_than_the_stream(broker, sql):
+    declare(broker, sql, "STREAM", "orders", [("a", 1, 1_000)])
+    declare(broker, sql, "TABLE", "prices", [("a", 500, 9_000)], properties=", TIMESTAMP='n'")
+    sql.execute(f"{KSQLDB}; {PRICED}")
+
+    assert rows(sql, "SELECT price FROM priced") == [(500,)]
+
+
 def test_start_of_a_stream_follows_its_timestamp_column_and_its_inputs(broker, sql):
     declare(broker, sql, "STREAM", "raw", [("a", 1_000, 9_000)], properties=", TIMESTAMP='n'")
     declare(broker, sql, "TABLE", "prices", [("a", 7, 2_000)])
@@ -214,6 +241,109 @@ def test_last_update_of_a_key_wins_whatever_its_timestamp(broker, sql):
     assert rows(sql, "SELECT id, price FROM priced") == [("a", 2), ("b", 2), ("c", None)]
 
 
+def keyed(number, timestamp):
+    return [(f"k{index}", number, timestamp) for index in range(20)]
+
+
+KEYED_QUERIES = {
+    "copied": "SELECT id, n FROM a",
+    "joined": "SELECT a.id AS id, a.n AS n FROM a JOIN b ON a.id = b.id",
+    "referenced": "SELECT b.id AS id, a.n AS n FROM b JOIN a ON 'k' + CAST(b.n AS STRING) = a.id",
+    "summed": "SELECT id, SUM(n) AS n FROM s GROUP BY id",
+}
+
+
+def create_keyed_queries(broker, sql, updates=()):
+    """Return the topics of the table `a` and the stream `s`. `updates` are written to both with another partitioner."""
+    topics = [declare(broker, sql, kind, name, keyed(1, 1_000)) for kind, name in (("TABLE", "a"), ("STREAM", "s"))]
+    declare(broker, sql, "TABLE", "b", [(f"k{index}", index, 1_000) for index in range(20)])
+    for topic in topics:
+        produce(broker, topic, updates, "murmur2")
+    for name, query in KEYED_QUERIES.items():
+        sql.execute(f"{KSQLDB}; CREATE TABLE {name} AS {query}")
+    sql.execute("SET 'ksql.dialect' = 'standard'")
+    return topics
+
+
+def assert_keyed_results(sql, latest, total):
+    for name in KEYED_QUERIES:
+        expected = [(key, number) for key, number, _ in keyed(total if name == "summed" else latest, 0)]
+        assert (name, rows(sql, f"SELECT id, n FROM {name}")) == (name, sorted(expected, key=repr))
+        assert [row for key, _ in expected for row in rows(sql, f"SELECT id, n FROM {name} WHERE id = '{key}'")] == expected
+
+
+def test_keys_of_mixed_partitioners_meet_also_after_a_restart(broker, service, tmp_path):
+    with sql_server(broker.bootstrap, tmp_path, service | DEFAULTS) as server, connect(server.url) as sql:
+        create_keyed_queries(broker, sql, keyed(100, 2_000))
+        assert_keyed_results(sql, 100, 101)
+
+    with sql_server(broker.bootstrap, tmp_path / "other", service | DEFAULTS) as server, connect(server.url) as sql:
+        assert_keyed_results(sql, 100, 101)
+
+
+def test_queries_adopt_a_partitioner_and_keep_their_state_when_another_appears(broker, sql):
+    topics = create_keyed_queries(broker, sql)
+    assert_keyed_results(sql, 1, 1)
+
+    for topic in topics:
+        produce(broker, topic, keyed(100, 2_000), "murmur2")
+    sql.execute(CATCH_UP)
+    assert_keyed_results(sql, 100, 101)
+
+
+def test_windows_keep_their_state_when_another_partitioner_appears(broker, sql):
+    topic = declare(broker, sql, "STREAM", "s", keyed(1, 1_000))
+    sql.execute(f"{KSQLDB}; {CATCH_UP}")
+    sql.execute("CREATE TABLE daily AS SELECT id, SUM(n) AS n FROM s WINDOW TUMBLING (SIZE 1 DAY) GROUP BY id")
+    assert rows(sql, "SELECT n FROM daily") == [(1,)] * 20
+
+    produce(broker, topic, keyed(100, 2_000), "murmur2")
+    result = sql.execute("SELECT n FROM daily")
+    assert (list(result), result.warnings) == ([(101,)] * 20, [])
+
+
+@pytest.mark.parametrize("partitioner", ["consistent", "murmur2"])
+def test_adopted_or_realigned_input_can_gain_partitions(broker, sql, partitioner):
+    topic = declare(broker, sql, "STREAM", "s", keyed(1, 1_000))
+    produce(broker, topic, keyed(10, 2_000), partitioner)
+    created = sql.execute(f"{KSQLDB}; {CATCH_UP}; CREATE TABLE summed AS {KEYED_QUERIES['summed']}")
+    assert rows(sql, "SELECT n FROM summed") == [(11,)] * 20
+
+    assert main(["topic", "grow", topic, "5", "--yes", "-b", broker.bootstrap]) == 0
+    sql.execute(f"REPARTITION {created.entity['commandStatus']['queryId']}")
+    produce(broker, topic, keyed(100, 3_000))
+    eventually(lambda: rows(sql, "SELECT n FROM summed"), [(111,)] * 20)
+
+
+@pytest.mark.parametrize("properties", ["", ", PRELOAD = TRUE"])
+def test_stream_finds_the_latest_row_of_mixed_partitioners(broker, sql, properties):
+    topic = declare(broker, sql, "TABLE", "prices", keyed(1, 1_000), properties=properties)
+    produce(broker, topic, keyed(100, 2_000), "murmur2")
+    declare(broker, sql, "STREAM", "orders", keyed(0, 3_000))
+    sql.execute(f"{KSQLDB}; {PRICED}")
+
+    assert rows(sql, "SELECT price FROM priced") == [(100,)] * 20
+
+
+def test_misplaced_key_of_an_older_query_fails_reads_until_it_is_created_again(broker, service, tmp_path, monkeypatch):
+    statement = f"{KSQLDB}; CREATE TABLE summed AS {KEYED_QUERIES['summed']}; SET 'ksql.dialect' = 'standard'"
+    with sql_server(broker.bootstrap, tmp_path, service | DEFAULTS) as server, connect(server.url) as sql:
+        topic = declare(broker, sql, "STREAM", "s", keyed(1, 1_000))
+        with monkeypatch.context() as patch:
+            patch.setattr(commands, "keeps_state", lambda root: False)
+            sql.execute(statement)
+        assert rows(sql, "SELECT n FROM summed") == [(1,)] * 20
+
+    for directory, updates in (("second", keyed(100, 2_000)), ("third", [])):
+        with sql_server(broker.bootstrap, tmp_path / directory, service | DEFAULTS) as server, connect(server.url) as sql:
+            produce(broker, topic, updates, "murmur2")
+            with pytest.raises(SqlError, match=r"unexpected partition.*drop it with DELETE TOPIC"):
+                rows(sql, "SELECT n FROM summed")
+            if not updates:
+                sql.execute(f"DROP TABLE summed DELETE TOPIC; {statement}")
+                assert rows(sql, "SELECT n FROM summed") == [(101,)] * 20
+
+
 def test_reader_waits_only_for_the_records_that_were_held():
     held, joined = "sql:held:1", "sql:joined:1"
 
@@ -251,7 +381,7 @@ def test_results_equal_a_plain_loop_under_kills_and_other_partitioners(broker, s
     partitioner = rng.choice(PARTITIONERS)
     settings = service | DEFAULTS | {"session.timeout.ms": "3000", "heartbeat.interval.ms": "300"}
     with ServerProcess(broker.bootstrap, tmp_path, settings) as server, connect(server.url) as sql:
-        declare(broker, sql, "TABLE", "prices", prices, partitioner=rng.choice(PARTITIONERS))
+        declare(broker, sql, "TABLE", "prices", prices, properties=", PRELOAD = FALSE", partitioner=rng.choice(PARTITIONERS))
         topic = declare(broker, sql, "STREAM", "orders", orders, partitioner=partitioner)
         sql.execute("CREATE STREAM copied AS SELECT * FROM orders")
         sql.execute(f"{KSQLDB}; CREATE TABLE totals AS SELECT id, SUM(n) AS total FROM orders GROUP BY id; {PRICED}")
@@ -286,4 +416,4 @@ def test_headless_query_keeps_the_defaults_of_its_first_start(broker, service, t
             (deployment,) = server.engine.services.state.deployments.values()
             return len(deployment.query.defaults), deployment.record.streams_properties
 
-    assert defaults() == defaults() == (2, {"processing.guarantee": "exactly_once_v2"})
+    assert defaults() == defaults() == (3, {"processing.guarantee": "exactly_once_v2"})

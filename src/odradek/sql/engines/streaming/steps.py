@@ -55,7 +55,10 @@ class StepBuilder:
     def _updates(self, step: Step, needed: Collection[str]) -> StreamFlow:
         """Return the updates of a table. Those of a source need no store."""
         if isinstance(step, Read):
-            return self._records(step, {column.name for column in step.shape.columns}.intersection(needed))
+            records = self._records(step, {column.name for column in step.shape.columns}.intersection(needed))
+            # The updates of a key keep their order only if one task repartitions them all.
+            self._assembly.app.graph.copartitioned_sources.append(records.stream.sources)
+            return records
         if isinstance(step, Rekey):
             updates = self._updates(step.input, needed)
             updates.chain.changes_key = True

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from odradek.sql.engines.streaming.environment import EXACT_PLAN, QUERY_DEFAULTS, Environment, Facts
 from odradek.sql.engines.streaming.grouping import LASTING_WINDOWS
+from odradek.sql.engines.streaming.placement import PLACED_INPUT, keeps_state
 from odradek.sql.engines.streaming.properties import CREATE_AS_PROPERTIES, CREATE_PROPERTIES, WithClause
 from odradek.sql.engines.streaming.queries import plan_persistent, plan_source_table
 from odradek.sql.errors import NeedsOtherStatement, NotFound, NotSupported, SqlError
@@ -54,6 +55,7 @@ from odradek.sql.runtime.ddl.table_inputs import check_table_swap
 from odradek.sql.runtime.ddl.table_types import with_stored_types
 from odradek.sql.runtime.ddl.topics import kept_ms, topic_to_create
 from odradek.sql.runtime.ddl.view_commands import create_view, suggesting_view
+from odradek.sql.runtime.ddl.view_query import ViewQueryPlan
 from odradek.sql.runtime.ddl.view_readers import check_readers_follow, check_used_columns
 
 VIEW_STATEMENTS: Final = (CreateView, CreatePlainView, RenameView, CreateIndex, DropIndex)
@@ -83,6 +85,8 @@ def plan_command(
     if command.start is not None:
         if command.start.sink is not None:
             command.catalog.check_topic_owner(command.start.sink)
+        if not isinstance(command.start.plan, ViewQueryPlan):
+            known.adopts(PLACED_INPUT, applies=keeps_state(command.start.plan.root))
         defaults = frozenset(known.recorded.get(QUERY_DEFAULTS, ()))
         query = replace(command.start, settings=env.settings, is_exact=EXACT_PLAN in known.recorded, defaults=defaults)
         command = replace(command, catalog=command.catalog.with_query(query), start=query)

@@ -47,10 +47,12 @@ from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.settings import QUERIES_FILE
 from odradek.sql.runtime.server.state import Deployment
 from odradek.streams.assignment.task_id import HostInfo
+from odradek.streams.processors.realigning import has_delivered
 from odradek.streams.query.model import StoreUnavailable
 from odradek.streams.runtime.state.state_directory import application_directory
 from odradek.streams.runtime.worker import Worker
 from odradek.streams.settings import StreamsSettings
+from odradek.streams.topology.realignment import realigned_labels
 
 log = logging.getLogger("odradek.sql")
 
@@ -448,12 +450,8 @@ class PersistentQueries:
                     await unless_retired(self._services, deployment, runner.output.settle(pause))
                 await await_visible_commits(runner, self._peers)
             return
-        sources = set(deployment.query.plan.topics)
-        inputs = {
-            name for name in self._internal_topics(deployment.application_id, await cluster.topic_names()) if "-changelog" not in name
-        }
-        # Each round passes the records through at least one more repartition topic.
-        for topics in (sources, *[inputs] * len(inputs)):
+
+        async def await_commits(topics: Collection[str]) -> None:
             partitions = await cluster.partitions(topics)
             starts, ends = await cluster.start_offsets(partitions), await cluster.end_offsets(partitions)
             while runner.is_active:
@@ -461,14 +459,25 @@ class PersistentQueries:
                 if all(max(committed.get(one, 0), starts[one]) >= end for one, end in ends.items()):
                     break
                 await pause()
-            if topics is inputs and has_ordered_join(deployment.query.plan.root):
+
+        sources = set(deployment.query.plan.topics)
+        await await_commits(sources)
+        # The query may have realigned its input meanwhile, which adds topics.
+        internal = self._internal_topics(deployment.application_id, await cluster.topic_names())
+        inputs = {name for name in internal if "-changelog" not in name}
+        holds_records = has_ordered_join(deployment.query.plan.root) or realigned_labels(deployment.application_id, sources, inputs)
+        # Each round passes the records through at least one more repartition topic.
+        for _ in inputs:
+            await await_commits(inputs)
+            if holds_records:
                 await self._await_held_records(runner, pause)
 
     async def _await_held_records(self, runner: QueryRunner, pause: Callable[[], Awaitable[bool]]) -> None:
-        """Wait until the query has joined the records that wait for a table now."""
+        """Wait until the query has processed the records that wait for a table or for their turn now."""
         committed_values = partial(self._services.cluster.committed_values, runner.deployment.application_id)
         before = current = await committed_values()
-        while runner.is_active and not all(has_joined(values, current.get(partition, {})) for partition, values in before.items()):
+        checks = (has_joined, has_delivered)
+        while runner.is_active and not all(check(values, current.get(one, {})) for one, values in before.items() for check in checks):
             await pause()
             current = await committed_values()
 

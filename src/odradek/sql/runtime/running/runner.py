@@ -18,6 +18,7 @@ from odradek.base.errors import OdradekError
 from odradek.client import ClientError, TopicPartition
 from odradek.client.consumer.newest_records import newest_records
 from odradek.services.upstream.table_watch import stored_warnings
+from odradek.sql.engines.streaming.placement import PLACED_INPUT
 from odradek.sql.engines.streaming.processing_log import ProcessingFailure
 from odradek.sql.engines.streaming.realignment import Realignment
 from odradek.sql.engines.streaming.topology import RunnableQuery, build
@@ -39,6 +40,7 @@ from odradek.sql.runtime.databases.view_fences import ViewFences
 from odradek.sql.runtime.ddl.view_query import ViewQueryPlan
 from odradek.sql.runtime.running.repartitioning import carry_over_progress, find_realignments
 from odradek.sql.runtime.running.runner_base import Runner
+from odradek.sql.runtime.running.state_faults import RECOMPUTE, StateFaultLog, state_faults
 from odradek.sql.runtime.running.unread_inputs import UnreadInputs
 from odradek.sql.runtime.running.view_limits import look_up_limits
 from odradek.sql.runtime.running.view_placement import view_placement
@@ -59,6 +61,7 @@ from odradek.sql.runtime.server.settings import (
 from odradek.sql.runtime.server.state import Deployment
 from odradek.streams.assignment.partitions import PartitionCountChanged
 from odradek.streams.assignment.task_id import HostInfo
+from odradek.streams.assignment.topology_change import IncompatibleTopology
 from odradek.streams.errors import PositionLost, ValueTooLarge
 from odradek.streams.query.routing import Router
 from odradek.streams.query.scans import StoreCodec
@@ -70,6 +73,7 @@ from odradek.streams.runtime.status import distinct_warnings, dropped_by_reason
 from odradek.streams.runtime.time_sharing import TimeAccount
 from odradek.streams.runtime.worker import Worker
 from odradek.streams.settings import StreamsSettings
+from odradek.streams.topology.keyed_inputs import keyed_inputs
 from odradek.streams.topology.nodes import ReadAhead
 
 log = logging.getLogger("odradek.sql")
@@ -81,6 +85,7 @@ _KEY_CHECK_S: Final = 5.0
 _HEALTHY_CHECKS: Final = 3
 # Lambdas and table functions multiply the work for one record.
 _COSTLY: Final = re.compile(r"=>|EXPLODE|UNNEST|GENERATE_SERIES", re.IGNORECASE)
+_NEEDS_REBUILD: Final = re.compile(r"(?P<problem>.*?)(\. To |; ).*odradek streams rebuild")
 _BUSY_S: Final = 1.0
 # A dropped view gets this long to finish a batch, whose result is no longer needed.
 _DROPPED_CLOSE_S: Final = 3.0
@@ -191,6 +196,9 @@ class QueryRunner(Runner):
         if isinstance(plan, ViewQueryPlan):
             self.view = ViewProgress(services.cluster, deployment.application_id, plan, skips.current_catalog)
         self._task_faults: list[str] = []
+        # What the current run adds to its offsets, and the names of the values that all tasks have committed.
+        self._offset_values: dict[str, int] = {}
+        self._committed_marks: set[str] = set()
         self._unread = None if (mark := failure_mark(deployment)) is None else UnreadInputs(services, deployment, mark, skips)
         self.time_account = None if self.view is None else TimeAccount(services.view_time)
         self._state_path: Path | None = None
@@ -347,7 +355,7 @@ class QueryRunner(Runner):
             workers = await self.running.instance.status()
             self._has_late = self._has_late or "late" in dropped_by_reason(task for worker in workers for task in worker.tasks)
             self._task_faults = sorted({fault for worker in workers for fault in worker.faults})
-            self.warnings = [*distinct_warnings(workers), *[LATE_RECORDS] * self._has_late]
+            self.warnings = [*distinct_warnings(workers), *[LATE_RECORDS] * self._has_late, *self._state_faults()]
         if self.running is not None and self.has_thread and str(self.running.query.app.settings.get("num.stream.threads", 1)) != "1":
             self.warnings.append(ONE_THREAD)
         if table_topics:
@@ -359,11 +367,15 @@ class QueryRunner(Runner):
             self._unread.note_committed(committed)
         if (mark := failure_mark(self.deployment)) is not None:
             self._has_late = self._has_late or any(values.get(LATE_MARK_NAME) == mark.value for values in committed.values())
+        self._committed_marks = {name for values in committed.values() for name in values}
         if table_topics:
             total: Counter[str] = Counter()
             for values in committed.values():
                 total.update(values)
             self._missed = stored_warnings(table_topics, total)
+
+    def _state_faults(self) -> list[str]:
+        return state_faults(self.deployment.query.plan.topics, self._committed_marks.union(self._offset_values.copy()))
 
     async def faults(self) -> list[Finding]:
         """What is known to make the query's result wrong or incomplete. Call `update_warnings` first."""
@@ -373,6 +385,7 @@ class QueryRunner(Runner):
             faults, counts = await self.view.faults({partition: values for local in of_workers for partition, values in local.items()})
             found += faults + [Finding(text, INCOMPLETE) for text in self._retyped_inputs()]
             missed = stored_warnings(self.deployment.query.plan.topics, counts)
+        found += [Finding(text, INCOMPLETE) for text in self._state_faults()]
         return found + [
             Finding(text, INCOMPLETE) for text in (*self.unread_messages(), *missed, *self._task_faults, *[LATE_RECORDS] * self._has_late)
         ]
@@ -401,6 +414,7 @@ class QueryRunner(Runner):
         services, deployment = self._services, self.deployment
         extra = {"client.id": EMBEDDED_CLIENT} if self._endpoint is None else {"application.server": str(self._endpoint)}
         offset_values: dict[str, int] = {}
+        self._offset_values = offset_values
         query = await asyncio.to_thread(build_query, services, deployment, extra, None, offset_values, self._unread)
         if deployment.is_repartitioned:
             realignments = await find_realignments(services, deployment, query.app.topology())
@@ -414,6 +428,8 @@ class QueryRunner(Runner):
             batches_backlog=self.view is not None,
             offset_values=offset_values,
             on_task_start=self._skips.on_task_start,
+            places_input=PLACED_INPUT in deployment.query.defaults and bool(keyed_inputs(topology)),
+            fault_log=StateFaultLog(topology, offset_values) if self.view is None else None,
         )
         if self.view is not None:
             environment = replace(
@@ -525,9 +541,11 @@ def _explained(error: Exception, query_id: str, *, is_view: bool) -> str:
         return f"The view cannot continue exactly: {error.problem}. Drop the view and create it again."
     if isinstance(error, PositionLost):
         return (
-            f"The query cannot continue exactly: {error.problem}. To compute its result again, drop it with DELETE TOPIC, and create it "
-            f"with 'auto.offset.reset' = 'earliest'. To keep its state, although it may miss or repeat records, run `{error.command}`."
+            f"The query cannot continue exactly: {error.problem}. {RECOMPUTE} "
+            f"To keep its state, although it may miss or repeat records, run `{error.command}`."
         )
+    if isinstance(error, IncompatibleTopology) and (found := _NEEDS_REBUILD.match(str(error))) and not is_view:
+        return f"The query cannot continue exactly: {found['problem']}. {RECOMPUTE}"
     if isinstance(error, ValueTooLarge) and is_view:
         return (
             f"{error.problem}. To continue, run `odradek topic alter {error.topic} --set max.message.bytes=BYTES`, "

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from typing import Final, final
 
 from odradek.client import ConsumerRecord
@@ -54,11 +55,11 @@ class QueryStart:
         if (stream_start_ms := await self._start_ms(streams)) is None:
             return
         for table in tables:
-            table_start_ms = await self._start_ms([table])
-            if table_start_ms is None or stream_start_ms < table_start_ms:
+            if not await self._is_complete_at(table, stream_start_ms):
                 name = sql_label(table.name)
                 raise SqlError(
-                    f"The stream {sql_label(streams[0].name)} starts before the table {name}, so its oldest records would find no row.",
+                    f"The stream {sql_label(streams[0].name)} starts before the table {name} has its current rows, "
+                    f"so its oldest records would miss them.",
                     hint=f"If the rows also apply to older records, as reference data does, define {name} WITH (PRELOAD = TRUE). "
                     "If a row applies only from its own time, as a price does, state PRELOAD = FALSE. "
                     "Use CREATE OR REPLACE TABLE, or drop the table and create it again. "
@@ -80,17 +81,40 @@ class QueryStart:
         found = [self._catalog.sources[name] for name in names]
         return [source for source in found if not (source.is_derived and self._catalog.writers(source.name))]
 
-    async def _start_ms(self, sources: Iterable[Source]) -> int | None:
+    async def _is_complete_at(self, table: Source, time_ms: int) -> bool:
+        """Whether a table has records, and none after that time. Only then does PRELOAD make no difference."""
+        filled = [source for source in self._origins([table]) if await self._first_records(source.topic)]
+        for source in filled:
+            if await self._may_change_after(source, time_ms):
+                return False
+        return bool(filled)
+
+    async def _may_change_after(self, source: Source, time_ms: int) -> bool:
+        """The broker cannot search a TIMESTAMP column, so such a topic is read, and counts as changed if that takes too long."""
+        cluster = self._cluster
+        ends = await cluster.poll_stable_offsets(await cluster.partitions([source.topic]))
+        async with cluster.new_consumer() as consumer:
+            await consumer.assign(sorted(ends))
+            await consumer.seek_to_time(time_ms + 1 if source.timestamp is None else 0)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(cluster.timeout_s):
+                    while any(consumer.positions().get(partition, 0) < end for partition, end in ends.items()):
+                        records = await consumer.get_many(timeout_s=_POLL_S)
+                        if records and max(await asyncio.to_thread(self._times_ms, source, records)) > time_ms:
+                            return True
+                    return False
+        return True
+
+    async def _start_ms(self, streams: Iterable[Source]) -> int | None:
         """The lowest ROWTIME among the first records of all partitions, or None if they are empty."""
         times_ms: list[int] = []
-        for source in self._origins(sources):
-            records = await self._first_records(source.topic)
-            if records:
-                times_ms.append(await asyncio.to_thread(self._lowest_time_ms, source, records))
+        for source in self._origins(streams):
+            if source.kind == "STREAM" and (records := await self._first_records(source.topic)):
+                times_ms += await asyncio.to_thread(self._times_ms, source, records)
         return min(times_ms, default=None)
 
-    def _lowest_time_ms(self, source: Source, records: list[ConsumerRecord]) -> int:
-        return min(map(time_reader(source, self._formats), records))
+    def _times_ms(self, source: Source, records: list[ConsumerRecord]) -> list[int]:
+        return list(map(time_reader(source, self._formats), records))
 
     async def _first_records(self, topic: str) -> list[ConsumerRecord]:
         cluster = self._cluster

@@ -36,7 +36,7 @@ from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.databases import DatabaseSource
 from odradek.sql.language.dialect import Dialect
 from odradek.sql.language.syntax.parser import parse, parse_statement
-from odradek.sql.language.syntax.statements import ControlQuery, CreateAsSelect, Define, DropSource, InsertSelect, SetProperty
+from odradek.sql.language.syntax.statements import ControlQuery, CreateAsSelect, CreateSource, Define, DropSource, InsertSelect, SetProperty
 from odradek.sql.runtime.databases.source_catalogs import SourceCatalogs
 from odradek.sql.runtime.ddl.commands import COMMAND_STATEMENTS
 from odradek.sql.runtime.followed.source_follower import EngineParts
@@ -314,7 +314,8 @@ class Engine:
             return planned
 
         if not isinstance(change.statement, CreateAsSelect | InsertSelect):
-            return await plan(None)
+            # The query of a source table has no stored defaults.
+            return await plan([] if isinstance(change.statement, CreateSource) else None)
         outcome = await plan([])
         if outcome.query_id is None:
             return outcome

@@ -15,7 +15,7 @@ from odradek.streams.assignment.topology_change import Incompatibility, Incompat
 from odradek.streams.edits.deployed import LOST_INPUT, Deployed
 from odradek.streams.edits.manifest import SUMMARY_PREFIX, manifest_key
 from odradek.streams.edits.verdicts import DELETED_CHANGELOG, INCOMPATIBLE, NEW, Comparison, Move
-from odradek.streams.runtime.checks.input_placement import InputPlacement
+from odradek.streams.runtime.checks.input_placement import InputPlacement, PlacedProgram
 from odradek.streams.runtime.checks.key_placement import has_misplaced_key
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.group.topology_topics import subtopology_topics
@@ -101,19 +101,14 @@ class DeploymentCheck:
         deployed = await self._read()
         if deployed.is_rebuilding:
             raise IncompatibleTopology("a rebuild was interrupted while it deleted the state; run `odradek streams rebuild` again")
-        placed = await self._placement(deployed).decide(suspects)
-        if placed.needs_empty_group:
-            await self._check_group_is_empty()
+        placed = await self._place(deployed, suspects)
         comparison = await self._compare_with_input(deployed, placed.topology)
         for reason in comparison.problems():
             report_incompatibility(f"{reason}; {REMEDY}", self._settings)
-        if comparison.moves:
-            await self._internal_topics(comparison).prepare()
-            await self._carry_over(comparison)
+        await self._move_stores(comparison)
+        self._record(placed)
         values = self._clients.environment.offset_values
-        values.update(placed.values | comparison.unlogged_partition_counts())
-        for message, details in placed.notes:
-            log.info(message, extra=details)
+        values.update(comparison.unlogged_partition_counts())
         # On a first start, another worker can have written to a changelog before its first commit.
         if (lost := comparison.lost_inputs()) and not await self._has_members():
             values.update({value_name(LOST_INPUT, topic): 1 for topic in lost})
@@ -132,6 +127,31 @@ class DeploymentCheck:
         for name, deployed_name in comparison.topology.deployed_names.items():
             log.info("an unnamed store or topic keeps its deployed name", extra={"generated": name, "deployed": deployed_name})
         return comparison.topology
+
+    async def place_input(self, suspects: Collection[str] = ()) -> Topology:
+        """Like `prepare_start`, for an application that checks its edits itself."""
+        deployed = await self._read()
+        placed = await self._place(deployed, suspects)
+        if placed.topology.realigned_sources:
+            await self._move_stores(Comparison(placed.topology, self._settings, deployed))
+        self._record(placed)
+        return placed.topology
+
+    async def _place(self, deployed: Deployed, suspects: Collection[str]) -> PlacedProgram:
+        placed = await self._placement(deployed).decide(suspects)
+        if placed.needs_empty_group:
+            await self._check_group_is_empty()
+        return placed
+
+    def _record(self, placed: PlacedProgram) -> None:
+        self._clients.environment.offset_values.update(placed.values)
+        for message, details in placed.notes:
+            log.info(message, extra=details)
+
+    async def _move_stores(self, comparison: Comparison) -> None:
+        if comparison.moves:
+            await self._internal_topics(comparison).prepare()
+            await self._carry_over(comparison)
 
     async def _check_group_is_empty(self) -> None:
         """The decision must also cover the last commits of the members that have left."""

@@ -8,7 +8,7 @@ that record too, so all of them follow.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import aclosing
 from dataclasses import dataclass, field
 from typing import Final, final
@@ -154,9 +154,10 @@ class InputPlacement:
         """A sample of the offsets before the application's position, and the offsets after it that have to be read now.
 
         A join of a stream reads its whole backlog, because its other tasks could pass a misplaced record long before one of them finds it.
+        So does a table, because a misplaced row that is found late could replace a newer one.
         """
         logs = await log_ranges(self._admin, self._partitions(self._topics(group)))
-        is_complete = is_suspect or self._joins_by_time(group)
+        is_complete = is_suspect or self._joins_by_time(group) or any(source.is_table for source in group.inputs)
         processed, waiting = {}, {}
         for partition, offsets in logs.items():
             reset = self._source(group, partition.topic).offset_reset or self._clients.main_consumer_settings["auto.offset.reset"]
@@ -250,6 +251,9 @@ class InputPlacement:
         internal += [self._program.topic_name(source.topics[0]) for source in group.repartitioned]
         started = [deployed.values[one] for one, offset in deployed.offsets.items() if offset and one.topic in topics]
         has_processed = any(name.startswith((SIGNATURE_PREFIX, _PLACED)) for values in started for name in values)
+        if self._clients.environment.places_input and self._clients.settings.is_exactly_once:
+            # Without a commit, the internal topics have only aborted records.
+            return has_processed
         return has_processed or any(map(deployed.has_records, internal))
 
     def _task_count(self, group: KeyedInputs) -> int:
@@ -278,6 +282,12 @@ class InputPlacement:
 
     def _source(self, group: KeyedInputs, topic: str) -> SourceNode:
         return group.part.source_for(topic, self._program) or group.inputs[0]
+
+
+def adopted_partitioner(labels: Collection[str], committed: Iterable[Mapping[str, int]]) -> str | None:
+    """The partitioner that the tasks have committed for the group with these labels."""
+    names = [value_name(_PLACED, label) for label in labels]
+    return next((PARTITIONER_NAMES[values[name]] for values in committed for name in names if name in values), None)
 
 
 def _timestamp_ms(source: SourceNode, record: ConsumerRecord) -> int:

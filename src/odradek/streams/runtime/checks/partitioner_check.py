@@ -1,6 +1,7 @@
 """Warns once if sampled keys are not where their source's partitioner puts them, or if merged topics place keys differently.
 
-This covers only what `GrowthGuard` cannot enforce: SQL's queries, custom processors, and keys that the program places itself.
+This covers only what `GrowthGuard` cannot enforce: SQL's push queries and older persistent queries, custom processors, and keys that
+the program places itself.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from collections.abc import Collection
 from typing import Final, final
 
 from odradek.client import Consumer, ConsumerRecord, TopicPartition
+from odradek.streams.runtime.fault_log import FaultLog
 from odradek.streams.topology.copartitioning import depends_on_partitioner, merge_problem, merged_inputs, partitioner_problem
 from odradek.streams.topology.nodes import SourceNode
 from odradek.streams.topology.topology import SubTopology, Topology
@@ -21,8 +23,9 @@ _SAMPLES_PER_BATCH: Final = 16
 
 @final
 class PartitionerCheck:
-    def __init__(self, topology: Topology, consumer: Consumer) -> None:
+    def __init__(self, topology: Topology, consumer: Consumer, fault_log: FaultLog | None = None) -> None:
         self._topology, self._consumer = topology, consumer
+        self._fault_log = fault_log
         self._watched: dict[str, tuple[SourceNode, int]] = {}
         self._reported: set[str] = set()
         self._reported_operators: set[str] = set()
@@ -47,7 +50,10 @@ class PartitionerCheck:
     def sample(self, topic: str, records: list[ConsumerRecord]) -> None:
         if topic in self._watched and topic not in self._reported:
             source, count = self._watched[topic]
-            if count > 1 and (problem := partitioner_problem(source, records[:: len(records) // _SAMPLES_PER_BATCH + 1], count)):
+            sampled = records[:: len(records) // _SAMPLES_PER_BATCH + 1]
+            if count > 1 and self._fault_log is not None:
+                self._fault_log.note_keys(source, sampled, count)
+            elif count > 1 and (problem := partitioner_problem(source, sampled, count)):
                 self._reported.add(topic)
                 record, fix = problem
                 self.warnings.append(f"topic {topic}: a key is in an unexpected partition, so joins and queries can miss it. {fix}")
