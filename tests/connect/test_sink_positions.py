@@ -189,7 +189,7 @@ def test_sink_fails_at_deleted_records_until_its_user_skips_them(stopped, has_ex
 
 
 def test_deleted_transaction_marker_is_not_a_loss(sink, broker):
-    sink.configure()
+    sink.configure({"consumer.override.isolation.level": "read_uncommitted"})
     with Producer(broker.bootstrap, {"transactional.id": sink.name}) as producer, producer.transaction():
         producer.send(sink.name, b"a")
         producer.flush()

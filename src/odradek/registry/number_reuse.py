@@ -18,22 +18,24 @@ VERSIONS_MAX: Final = 1_000
 
 
 async def reused_number_messages(
-    versions: Sequence[SchemaVersion],
+    previous: SchemaVersion,
+    list_versions: Callable[[], Sequence[SchemaVersion]],
     content: Content,
     new: ParsedSchema,
     config: SubjectConfig,
     parse: Callable[[SchemaVersion], Awaitable[ParsedSchema]],
 ) -> list[str]:
-    """`versions` are oldest first. They include the soft-deleted ones, whose records may still exist."""
+    """`list_versions` returns the oldest first. It includes the soft-deleted ones, whose records may still exist."""
     assert isinstance(new, ProtobufSchema)
-    newest_first = list(reversed(in_same_group(versions, content, config)[-VERSIONS_MAX:]))
-    previous = next((version for version in newest_first if not version.is_deleted), None)
-    if previous is None or not isinstance(old := await parse(previous), ProtobufSchema):
+    old = await parse(previous)
+    if not isinstance(old, ProtobufSchema):
         return []
     if differences := list(moved_numbers(new.fields_by_message, old.fields_by_message)):
         return messages_for(previous, differences, config)
     added = added_numbers(new.fields_by_message, old.fields_by_message)
-    for version in newest_first:
+    if not added:
+        return []
+    for version in reversed(in_same_group(list_versions(), content, config)[-VERSIONS_MAX:]):
         if not added:
             break
         try:

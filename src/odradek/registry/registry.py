@@ -7,6 +7,7 @@ import logging
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Final, Protocol, TypeVar, final
 
 from odradek.registry.core.compatibility_check import compared_with, level_of, messages_for, told, unchecked_paths
@@ -226,11 +227,15 @@ class Registry:
         return reserved
 
     async def _reused_numbers(self, subject: str, content: Content, parsed: ParsedSchema, config: SubjectConfig) -> list[str]:
-        if parsed.schema_type is not SchemaType.PROTOBUF or level_of(config) is CompatibilityLevel.NONE:
+        if parsed.schema_type is not SchemaType.PROTOBUF:
+            return []
+        compared = compared_with(self._earlier_versions(subject, config), content, config)
+        if not compared:
             return []
         from odradek.registry.number_reuse import reused_number_messages
 
-        return await reused_number_messages(self.state.versions(subject, deleted=True), content, parsed, config, self.parsed)
+        list_versions = partial(self.state.versions, subject, deleted=True)
+        return await reused_number_messages(compared[0], list_versions, content, parsed, config, self.parsed)
 
     async def incompatibilities(self, subject: str, request: SchemaRequest, version: int | None, *, normalize: bool) -> list[str]:
         """Check a schema against one version or the latest. With None, check it against all that the compatibility level covers.
