@@ -169,6 +169,8 @@ def test_sql_editor_uses_the_chosen_dialect_and_zone(pipeline):
     assert "1970-01-01T09:00:08+09:00" in session.post("sql/run", {"sql": "SELECT to_timestamp(2 ^ 3);", **chosen}).text
     review = session.post("sql/run", {"sql": "CREATE VIEW one AS SELECT 1 AS n;", **chosen}).text.replace("\\", "")
     assert 'name="dialect" value="standard"' in review
+    assert "ksql.timezone" in review
+    assert "ksql.dialect" not in review
 
 
 @pytest.mark.timeout(300)

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import re
+import sys
 from collections.abc import Callable
 from decimal import Decimal
 from typing import Any, Final, final
@@ -11,6 +13,9 @@ from weakref import WeakValueDictionary
 # A float holds 15 significant digits exactly. Translating and searching is several times as fast as a regular expression.
 _AS_ZEROS: Final = bytes.maketrans(b"123456789.eE", b"0" * 12)
 _LONG_NUMBER: Final = b"0" * 17
+# Any shorter number with a smaller exponent is within the normal range of a double. The delimiter keeps most strings out.
+LARGE_EXPONENT: Final = r"[eE][+-]?[0-9]{3,}\s*[,}\]]"
+_LARGE_EXPONENT: Final = re.compile(LARGE_EXPONENT.encode())
 # Most processes never have a LongNumber, and need not search their values for one.
 _ALIVE: Final[WeakValueDictionary[int, LongNumber]] = WeakValueDictionary()
 
@@ -34,6 +39,10 @@ def _number(text: str) -> float:
     near = float(text)
     if len(text) <= 16 or repr(near) == text or Decimal(repr(near)) == Decimal(text):
         return near
+    return _long_number(near, text)
+
+
+def _long_number(near: float, text: str) -> LongNumber:
     found = LongNumber(near)
     found.text = text
     return found
@@ -42,6 +51,9 @@ def _number(text: str) -> float:
 def double_or_long(text: str) -> float:
     """Parse a number to choose its column. C's `%.17g` prints a double with more digits than Python, as in 0.10000000000000001."""
     number = _number(text)
+    is_normal = sys.float_info.min <= abs(number) <= sys.float_info.max
+    if not is_normal and type(number) is float and Decimal(repr(number)) != Decimal(text):
+        number = _long_number(number, text)
     return float(number) if type(number) is LongNumber and Decimal(f"{float(number):.17g}") == Decimal(text) else number
 
 
@@ -59,6 +71,11 @@ _DECODER: Final = json.JSONDecoder(parse_float=_number)
 def may_have_long_numbers(data: bytes) -> bool:
     """Whether `loads` can differ from `json.loads`, which is faster."""
     return data.translate(_AS_ZEROS).find(_LONG_NUMBER) >= 0
+
+
+def may_change_as_doubles(data: bytes) -> bool:
+    """Whether `double_or_long` can return a LongNumber for a number in this object or array."""
+    return may_have_long_numbers(data) or _LARGE_EXPONENT.search(data) is not None
 
 
 def loads(data: bytes | str) -> Any:

@@ -9,7 +9,7 @@ from typing import Final
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from odradek.base.long_numbers import LongNumber, double_or_long, may_have_long_numbers
+from odradek.base.long_numbers import LARGE_EXPONENT, LongNumber, double_or_long, may_have_long_numbers
 
 # From here on, a double cannot hold every integer.
 EXACT_DOUBLE_LIMIT: Final = float(1 << 53)
@@ -19,8 +19,13 @@ _FRACTION_OR_EXPONENT: Final = r"^[0-9]+(\.[0-9]+([eE][+-]?[0-9]+)?|[eE][+-]?[0-
 
 
 def has_rounded_numbers(documents: pa.Array) -> bool:
-    """Check a binary array for numbers with a fraction or an exponent. A string that looks like JSON can also make this True."""
+    """Check a binary array for numbers with a fraction or an exponent. A string that looks like JSON can also make this True.
+
+    So does any exponent of three digits.
+    """
     present = documents.drop_null()
+    if pc.any(pc.match_substring_regex(present, LARGE_EXPONENT)).as_py():
+        return True
     joined = pc.binary_join(pa.ListArray.from_arrays(pa.array([0, len(present)], pa.int32()), present), b" ")[0].as_py()
     if not may_have_long_numbers(joined):
         return False

@@ -81,6 +81,16 @@ def test_duckdb_queries_the_fields_of_an_exported_topic(shell: Shell, work: Clus
     ]
 
 
+def test_numbers_beyond_the_range_of_a_double_keep_their_digits(shell: Shell, work: ClusterWork, topic: str, tmp_path: Path) -> None:
+    write(work, topic, 0, b'{"small": 1e-400, "large": 1e400}', b'{"small": 1.5, "large": 1.5}')
+    file = tmp_path / "numbers.parquet"
+
+    exported = shell("topic", "export", topic, "--to", str(file))
+
+    assert (exported.code, "null" in exported.err) == (ExitCode.DONE, False)
+    assert duckdb.sql(f"select value.small, value.large from '{file}'").fetchall() == [("1e-400", "1e400"), ("1.5", "1.5")]
+
+
 def test_aborted_and_open_transactions_are_left_out(shell: Shell, work: ClusterWork, topic: str, tmp_path: Path) -> None:
     for name, is_committed in (("committed", True), ("aborted", False), ("open", None)):
         producer = work.begin(f"{topic}-{name}")

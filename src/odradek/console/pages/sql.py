@@ -138,6 +138,8 @@ def _command(page: Page, statements: Sequence[syntax.Statement], properties: dic
     if not is_shareable(_script_text(page), dialect):
         # Secrets belong neither on the page nor in a shell's history.
         return command_line("sql", "--server", sql_server(page).url, "-f", "script.sql")
+    # The command line has the standard dialect by default.
+    properties = {name: value for name, value in properties.items() if (name, value) != (DIALECT_SETTING, "standard")}
     settings = ["SET '{}'='{}';".format(name.replace("'", "''"), value.replace("'", "''")) for name, value in properties.items()]
     script = " ".join([*settings, *(without_comments(one.text, dialect) for one in statements)])
     line = ("sql", "--server", sql_server(page).url, "-e")

@@ -138,7 +138,7 @@ def _windows(store: SegmentedStore[Any, Any], codec: StoreCodec, query: Query, p
     """Windows match by their start. Sessions match if they overlap the times; they are stored by their end."""
     assert isinstance(codec.spec, SegmentedSpec)
     time_from, time_to = query.times
-    first = max(time_from, store.observed_time - codec.spec.retention_ms + 1)
+    first = max(time_from, store.with_kept_windows(store.observed_time - codec.spec.retention_ms + 1))
     last = store.observed_time if isinstance(store, SessionStore) else min(time_to, store.observed_time)
     for segment in range(first // store.segment_ms, last // store.segment_ms + 1) if first <= last else ():
         start, end = _segment_range(store, query, segment, first, last)

@@ -12,6 +12,7 @@ from odradek.streams.durations import TIME_MAX
 from odradek.streams.records import RawRecord, Windowed
 from odradek.streams.stores.backend import Backend, iterate
 from odradek.streams.stores.cache import StoreCache, stored_form
+from odradek.streams.stores.delayed_expiry import DelayedExpiry
 from odradek.streams.stores.segment_keys import changelog_key_reader
 from odradek.streams.stores.store import FlushListener, StateStore, StoreContext, StoreSpec
 
@@ -25,7 +26,7 @@ _SEGMENTS_PROBED_MAX = 4
 # Entries start with a non-negative segment number, so they sort before the one-byte keys of metadata and before the index.
 _STREAM_TIME_KEY = b"\xfd"
 _INDEX_PREFIX = b"\xfe"
-_SEGMENTS_END = b"\x80"
+SEGMENTS_END = b"\x80"
 
 
 def segment_length_ms(retention_ms: int) -> int:
@@ -35,7 +36,7 @@ def segment_length_ms(retention_ms: int) -> int:
 def has_segments_of(backend: Backend, retention_ms: int, suffix_bytes: int) -> bool:
     """Whether the first and the last entry are in the segments that this retention assigns to their times."""
     segment_ms = segment_length_ms(retention_ms)
-    entries = backend.scan(b"", _SEGMENTS_END, 1) + backend.scan(b"", _SEGMENTS_END, 1, True)
+    entries = backend.scan(b"", SEGMENTS_END, 1) + backend.scan(b"", SEGMENTS_END, 1, True)
     return all(TIME.unpack_from(key)[0] == TIME.unpack_from(key, len(key) - suffix_bytes)[0] // segment_ms for key, _ in entries)
 
 
@@ -49,6 +50,8 @@ class SegmentedSpec(StoreSpec):
     extra_retention_ms: int = 0
     # Whether the store keeps a second index by time, which emit-on-close scans.
     is_time_indexed: bool = False
+    # How long a window accepts records. If this is set, the store has a `DelayedExpiry`.
+    open_ms: int | None = None
 
     @property
     def retained_ms(self) -> int:
@@ -59,7 +62,7 @@ class SegmentedSpec(StoreSpec):
         return super().local_layout + (", time index" if self.is_time_indexed else "")
 
     def fits_entries(self, backend: Backend) -> bool:
-        has_entries = bool(backend.scan(b"", _SEGMENTS_END, 1))
+        has_entries = bool(backend.scan(b"", SEGMENTS_END, 1))
         if self.is_time_indexed and has_entries and not backend.scan(_INDEX_PREFIX, None, 1):
             return False
         return has_segments_of(backend, self.retention_ms, self.key_suffix_bytes)
@@ -91,6 +94,8 @@ class SegmentedStore(StateStore, Generic[K, V]):
         # The highest time of any entry. Retention is measured from it.
         self.observed_time: int = -1 if saved is None else TIME.unpack(saved)[0]
         self._saved_time, self._first_segment = self.observed_time, 0
+        self._open_ms = spec.open_ms or 0
+        self._delay = None if spec.open_ms is None else DelayedExpiry(context.backend, spec.retention_ms)
         # With emit-on-close: whether a window has been forwarded.
         self.is_emitted: Callable[[Windowed[K]], bool] = lambda window: True
 
@@ -117,7 +122,11 @@ class SegmentedStore(StateStore, Generic[K, V]):
         return self._public_key(self._changelog_key(backend_key))
 
     def _earliest_live_time(self) -> int:
-        return max(min(self.observed_time, self.time_limit) - self.retention_ms + 1, 0)
+        return self.with_kept_windows(max(min(self.observed_time, self.time_limit) - self.retention_ms + 1, 0))
+
+    def with_kept_windows(self, earliest: int) -> int:
+        """Lower the time from which the stream time retains windows to that of the recently written ones."""
+        return earliest if self._delay is None else min(earliest, self._delay.kept_from)
 
     def _get(self, key: K, time: int, suffix: bytes) -> tuple[V, int] | None:
         return None if time < self._earliest_live_time() else self.cache.get(self.backend_key(self.encode_key(key), time, suffix))
@@ -221,6 +230,8 @@ class SegmentedStore(StateStore, Generic[K, V]):
         return self.cache.flush()
 
     def expire(self) -> None:
+        if self._delay is not None and self.observed_time >= 0:
+            self._delay.advance(self._context.task.now_ms(), min(self.observed_time, self.time_limit) - self._open_ms)
         # A session closes one millisecond after it leaves the shortest retention period. Emit-on-close must still find it then.
         backend, first_live = self._context.backend, (self._earliest_live_time() - 1) // self.segment_ms
         if self.observed_time != self._saved_time:

@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 from odradek.streams.durations import TIME_MAX
 from odradek.streams.records import RawRecord, Windowed
 from odradek.streams.stores.backend import iterate
-from odradek.streams.stores.segmented import SegmentedSpec, SegmentedStore
+from odradek.streams.stores.segmented import SEGMENTS_END, SegmentedSpec, SegmentedStore
 from odradek.streams.stores.store import StoreContext
 
 K = TypeVar("K")
@@ -42,7 +42,7 @@ class SessionStore(SegmentedStore[K, V]):
         saved = context.backend.get(_LONGEST_KEY)
         self._longest_ms = -1 if saved is None else int.from_bytes(saved)
         if saved is None:
-            self._note_lengths(key for key, _ in iterate(context.backend, b"", _LONGEST_KEY))
+            self._note_lengths(key for key, _ in iterate(context.backend, b"", SEGMENTS_END))
 
     def _note_lengths(self, keys: Iterable[bytes]) -> None:
         self._note_length(max((end - start for end, start in (_END_AND_START.unpack(key[-16:]) for key in keys)), default=-1))

@@ -32,7 +32,7 @@ def with_n(text):
     return b'{"n": %s, "inner": {"n": [%s]}}' % (text.encode(), text.encode())
 
 
-@pytest.mark.parametrize("long", [LONG, "9007199254740993", "1" + "0" * 39 + "1"])
+@pytest.mark.parametrize("long", [LONG, "9007199254740993", "1" + "0" * 39 + "1", "1e-400"])
 @pytest.mark.parametrize("is_sampled", [True, False])
 def test_long_number_makes_its_column_a_numeric(platform, monkeypatch, long, is_sampled):
     monkeypatch.setattr(topics, "SAMPLE_RECORDS", 100 if is_sampled else 2)
@@ -41,6 +41,14 @@ def test_long_number_makes_its_column_a_numeric(platform, monkeypatch, long, is_
 
     for column in ("n", '"inner".n[1]'):
         assert platform.read(f'SELECT {column} FROM "{platform.topic}" ORDER BY rowoffset') == [(Decimal(text),) for text in texts]
+
+
+@pytest.mark.parametrize("value", [b"1e400", b'"-1e400"'])
+def test_declared_double_rejects_a_number_beyond_its_range(platform, value):
+    platform.send(b'{"n": %s}' % value)
+    platform.sql.execute(f"CREATE STREAM doubles (n float8) WITH (KAFKA_TOPIC = '{platform.topic}', FORMAT = 'JSON')")
+
+    assert "out of range" in platform.read("SELECT n FROM doubles")
 
 
 def test_times_with_and_without_an_offset_need_a_declaration(platform):

@@ -14,9 +14,13 @@ from odradek.sql.language.analysis.scopes import referenced
 from odradek.sql.language.catalog.plan import Aggregate, Derived, Join, Write
 from odradek.sql.language.codegen.aggregation import compile_aggregates, is_distinct_count
 from odradek.sql.language.codegen.compiler import compile_row
+from odradek.sql.language.syntax.formatting import format_expression
 from odradek.sql.language.types.schema import Column
 from odradek.sql.language.types.sql_types import Row
 from odradek.streams import Materialized, Table, hopping, session
+from odradek.streams.dsl.graph import ProcessorStep
+from odradek.streams.processors.tables import TableOperator
+from odradek.streams.stores.segmented import SegmentedSpec
 
 
 def aggregate(assembly: Assembly, step: Aggregate, flow: Flow) -> TableFlow:
@@ -26,9 +30,14 @@ def aggregate(assembly: Assembly, step: Aggregate, flow: Flow) -> TableFlow:
     key_serde = assembly.key_serde(replace(step.shape, window=None))
 
     def report_null(key: Row, row: Row) -> None:
-        on_error(
-            f"Group-by column with index {key.index(None)} resolved to null. The source row will be excluded from the table.", None, row
+        index = key.index(None)
+        expression = format_expression(step.group_by[index])
+        message = (
+            f"Group-by column with index {index} resolved to null. The source row will be excluded from the table. "
+            f"Drop the table with DELETE TOPIC, and create it again: with GROUP BY COALESCE({expression}, value) to count such rows, "
+            f"or with WHERE {expression} IS NOT NULL to skip them. A materialized view has a group for NULL."
         )
+        on_error(message, None, row)
 
     if isinstance(flow, StreamFlow):
         _group_stream(step, flow, group_key, report_null)
@@ -62,6 +71,8 @@ def aggregate(assembly: Assembly, step: Aggregate, flow: Flow) -> TableFlow:
         table = flow.table.group_by(_table_selector(flow.layout, layout, group_key, report_null), **grouping).aggregate(
             functions.initial, lambda key, row, state: add(state, row), lambda key, row, state: undo(state, row), store, name=step.id
         )
+    if step.window is not None and store.retention != _stated_retention_ms(step):
+        _keep_backfilled_windows(table, step.window.size.ms + step.grace_ms)
     if any(map(is_distinct_count, step.calls)):
         add_member_store(table, f"{step.id}-Distinct")
     stored = TableFlow(table, states, View(f"{step.id}-Aggregate-Materialize"))
@@ -82,12 +93,23 @@ def _retention_ms(assembly: Assembly, step: Aggregate) -> int | None:
     return max(root.window_retention_ms, step.window.size.ms + step.grace_ms)
 
 
+def _keep_backfilled_windows(table: Table[Any, Any], open_ms: int) -> None:
+    """The retention of the query's topic counts from a write, so that of its store has to as well."""
+    assert isinstance(table.step, ProcessorStep)
+    assert isinstance(table.step.operator, TableOperator)
+    assert isinstance(table.step.operator.store, SegmentedSpec)
+    table.step.operator.store.open_ms = open_ms
+
+
 def _group_stream(step: Aggregate, flow: StreamFlow, group_key: Callable[[Row], Any], report_null: Callable[[Row, Row], None]) -> None:
     chain = flow.chain
     chain.drop_nulls()
     if step.repartitions:
         chain.add(f"key = {chain.bind(group_key)}(row)", "if None in key:", f"    {chain.bind(report_null)}(key, row)", "    return")
         chain.changes_key = True
+    else:
+        # The aggregation drops a record without a key.
+        chain.add("if key is None or key == (None,):", f"    {chain.bind(report_null)}((None,), row)")
     if chain.changes_key or flow.stream.needs_repartition:
         flow.prune(referenced(step.calls))
 

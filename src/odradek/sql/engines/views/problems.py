@@ -72,9 +72,12 @@ UNMARKED: Final = (
     "The newest changes have no transaction metadata, so the view may show a part of a transaction. "
     "Set the connector's provide.transaction.metadata=true."
 )
-_RECOVERS: Final = "Correct or delete the rows that cause this, and the view recovers."
+_RECOVERS: Final = (
+    "Correct or delete the rows that cause this if they are in a table, and the view recovers. "
+    "A stream keeps its records, so run CREATE OR REPLACE with a query that avoids the cause."
+)
 _REMEDIES: Final = {
-    FAILED: _RECOVERS,
+    FAILED: f"{_RECOVERS} TRY_CAST returns NULL for a value that does not fit, and NULLIF(divisor, 0) avoids a division by zero.",
     UNREADABLE: f"The view recovers when up to {_UNREADABLE_KEYS_MAX} keys of a table's partition are written again. "
     "Otherwise run CREATE OR REPLACE, which reads the records again, or give a stream or table ON_ERROR = 'SKIP'.",
     OVERSIZED: f"{_RECOVERS} If you raise max.message.bytes instead, create the view again.",

@@ -13,11 +13,12 @@ from typing import Any, Final, final
 
 from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.catalog import Catalog
+from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.syntax.expressions import FunctionCall, Node
 from odradek.sql.language.syntax.parameters import nodes_of
 from odradek.sql.language.syntax.queries import AnalyticCall
 from odradek.sql.language.syntax.sql_names import sql_relation
-from odradek.sql.language.types.sql_types import unfolded
+from odradek.sql.language.types.sql_types import StructType, nested_types, unfolded
 
 _PART: Final = re.compile(
     r"""
@@ -78,17 +79,30 @@ class ShownNames:
         return {item for value in values for item in (value if type(value) is tuple else (value,)) if isinstance(item, str)}
 
     def _catalog_names(self, name: str) -> Iterator[str]:
-        """Yield the parts of a relation's name, and its columns."""
+        """Yield the parts of a relation's name, and its columns and fields. Its errors can also quote those of its inputs."""
         catalog = self._catalog()
         if any(name in known for known in (catalog.sources, catalog.plain_views, catalog.indexes, catalog.databases, catalog.sinks)):
             yield from name.split(".")
-        if name in catalog.sources:
-            yield from (column.name for column in catalog.sources[name].schema.columns if column.standard_name != column.name)
+        for source in _with_inputs(name, catalog):
+            yield from source.name.split(".")
+            for column in source.schema.columns:
+                if column.standard_name != column.name:
+                    yield column.name
+                structs = (inner for inner in nested_types(column.type) if isinstance(inner, StructType))
+                yield from (field.name for struct in structs for field in struct.fields if struct.key_of(field.name) != field.name)
         if name in catalog.plain_views:
             yield from (column.name for column in catalog.plain_views[name].columns)
 
     def _is_written(self, word: str) -> bool:
         return word in self._written and re.search(rf"(?<![\w'`]){re.escape(word)}\b", self._written) is not None
+
+
+def _with_inputs(name: str, catalog: Catalog) -> list[Source]:
+    names = [name]
+    for known in names:
+        for query in (*catalog.writers(known), *filter(None, [catalog.materializing(known)])):
+            names += [source for source in query.sources if source not in names]
+    return [catalog.sources[known] for known in names if known in catalog.sources]
 
 
 def _word_of(part: re.Match[str]) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from decimal import Decimal
 from typing import Any, Final
@@ -55,12 +56,13 @@ def coercion(sql_type: SqlType, truncates: bool) -> Convert:
             if kind is bool:
                 return value
         elif kind is str:
-            return parse(value)
+            parsed = parse(value)
+            return _double(parsed, truncates) if sql_type.base == "DOUBLE" and "Infinity" not in value else parsed
         elif kind is int or kind is Decimal:
             if isinstance(sql_type, DecimalType):
                 return fit_decimal(Decimal(value), sql_type)
             if sql_type.base == "DOUBLE":
-                return float(Decimal(value))
+                return _double(float(Decimal(value)), truncates)
             if sql_type.base in INTEGER_RANGES:
                 # Clamping first keeps 1e999999999 from being expanded.
                 whole = in_range(int(max(-(2**64), min(value, 2**64))), sql_type.base)
@@ -72,6 +74,13 @@ def coercion(sql_type: SqlType, truncates: bool) -> Convert:
         raise _mismatch(value, sql_type)
 
     return convert
+
+
+def _double(number: float, truncates: bool) -> float:
+    """`number` was written as a finite one."""
+    if math.isinf(number) and not truncates:
+        raise ValueError("the number is out of range for DOUBLE; declare a NUMERIC, or set ksql.arithmetic=ksqldb")
+    return number
 
 
 def _mismatch(value: Any, sql_type: SqlType) -> ValueError:

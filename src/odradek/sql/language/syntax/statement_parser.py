@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import NamedTuple, cast
 
-from odradek.sql.errors import Position, SqlError, SqlSyntaxError, nearest
+from odradek.sql.errors import NotSupported, Position, SqlError, SqlSyntaxError, nearest
 from odradek.sql.language.syntax import statements as ast
 from odradek.sql.language.syntax.cursor import Cursor
 from odradek.sql.language.syntax.database_source_parser import at_database_source, parse_database_source
@@ -392,7 +392,11 @@ class StatementParser:
         cursor.expect("ADD")
         cursor.accept("COLUMN")
         position = cursor.position
-        return ast.ColumnDefinition(cursor.name(), cursor.sql_type(), position=position)
+        column = ast.ColumnDefinition(cursor.name(), cursor.sql_type(), position=position)
+        if cursor.at("NOT", "NULL") or cursor.at("DEFAULT"):
+            message = "An added column cannot have NOT NULL or DEFAULT, because it is NULL in the records that already exist."
+            raise NotSupported(message, cursor.position, "Add the column without that clause, or create a new table that has the column.")
+        return column
 
     def _show(self) -> Statement:
         cursor = self._cursor

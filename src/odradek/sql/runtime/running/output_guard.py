@@ -24,9 +24,9 @@ from odradek.sql.runtime.databases.view_fences import read_columns
 from odradek.sql.runtime.ddl.replacing import switched
 from odradek.sql.runtime.ddl.view_migrations import is_outdated
 from odradek.sql.runtime.ddl.view_query import view_plan_of
-from odradek.sql.runtime.running.feeders import feeders_of
 from odradek.sql.runtime.running.runner_base import Runner
 from odradek.sql.runtime.running.running_view import RunningView
+from odradek.sql.runtime.server.feeders import feeders_of, left_faults_of
 from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.state import Deployment, State
 
@@ -170,17 +170,19 @@ class OutputGuard:
         return ViewCondition.REPAIRING if Action.WAIT in actions else None
 
     async def _obstacle_in_feeders(self) -> ViewCondition | None:
+        if left_faults_of(self._services.state, [source.name for source in self.inputs]):
+            return ViewCondition.WRONG_INPUT
         found = None
         for query_id in self._feeder_ids():
             runner = self._runners.get(query_id)
             if runner is None or runner.output is None:
                 # Any other query than a view has lost those rows for good.
-                if any(example.is_failure for example in self._services.processing_log.examples(query_id)):
-                    return ViewCondition.WRONG_INPUT
                 if runner is not None:
                     await runner.refresh_unread()
                     if runner.unread_messages():
                         return ViewCondition.WRONG_INPUT
+                if any(example.is_failure for example in self._services.processing_log.examples(query_id)):
+                    return ViewCondition.WRONG_INPUT
                 continue
             obstacle = runner.output.obstacle
             if obstacle is ViewCondition.REPAIRING:

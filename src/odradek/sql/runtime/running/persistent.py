@@ -25,7 +25,6 @@ from odradek.sql.runtime.databases.source_catalogs import SourceCatalogs
 from odradek.sql.runtime.databases.source_health import SourceHealth
 from odradek.sql.runtime.running.circuit_runner import CircuitRunner
 from odradek.sql.runtime.running.circuit_upkeep import CircuitUpkeep
-from odradek.sql.runtime.running.feeders import feeders_of
 from odradek.sql.runtime.running.freshness import Freshness
 from odradek.sql.runtime.running.garbage_collection import collect_garbage
 from odradek.sql.runtime.running.index_builder import build_indexes
@@ -42,6 +41,7 @@ from odradek.sql.runtime.running.view_reports import ViewReports
 from odradek.sql.runtime.running.view_usage import ViewUsage, total_usage
 from odradek.sql.runtime.running.visible_commits import await_visible_commits
 from odradek.sql.runtime.server.cluster import ignoring
+from odradek.sql.runtime.server.feeders import feeders_of
 from odradek.sql.runtime.server.permissions import Permissions
 from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.settings import QUERIES_FILE

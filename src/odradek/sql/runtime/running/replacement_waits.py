@@ -9,10 +9,10 @@ from typing import Final, Protocol, final
 from odradek.sql.errors import SqlError
 from odradek.sql.runtime.ddl.view_migrations import is_outdated
 from odradek.sql.runtime.ddl.view_query import view_plan_of
-from odradek.sql.runtime.running.feeders import feeders_of
 from odradek.sql.runtime.running.replanner import Replanner
 from odradek.sql.runtime.running.retirement import unless_retired
 from odradek.sql.runtime.running.runner_base import Runner
+from odradek.sql.runtime.server.feeders import feeders_of
 from odradek.sql.runtime.server.permissions import Permissions
 from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.state import Deployment

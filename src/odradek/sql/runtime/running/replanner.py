@@ -22,7 +22,7 @@ from odradek.sql.language.dialect import Dialect
 from odradek.sql.language.syntax.formatting import quoted_if_needed
 from odradek.sql.runtime.databases.source_catalogs import SourceCatalogs
 from odradek.sql.runtime.ddl.view_migrations import current_tables, has_lost_input, replan_cause
-from odradek.sql.runtime.running.feeders import feeders_of
+from odradek.sql.runtime.server.feeders import feeders_of
 from odradek.sql.runtime.server.permissions import Permissions
 from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.settings import SqlSettings

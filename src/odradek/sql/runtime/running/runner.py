@@ -40,14 +40,13 @@ from odradek.sql.runtime.databases.view_fences import ViewFences
 from odradek.sql.runtime.ddl.view_query import ViewQueryPlan
 from odradek.sql.runtime.running.repartitioning import carry_over_progress, find_realignments
 from odradek.sql.runtime.running.runner_base import Runner
-from odradek.sql.runtime.running.state_faults import RECOMPUTE, StateFaultLog, state_faults
 from odradek.sql.runtime.running.unread_inputs import UnreadInputs
 from odradek.sql.runtime.running.view_limits import look_up_limits
 from odradek.sql.runtime.running.view_placement import view_placement
 from odradek.sql.runtime.running.view_progress import ViewProgress
 from odradek.sql.runtime.running.view_usage import ViewUsage, directory_bytes
 from odradek.sql.runtime.server.cluster import Cluster
-from odradek.sql.runtime.server.failure_marks import LATE_MARK_NAME, MARK_NAME, failure_mark
+from odradek.sql.runtime.server.failure_marks import LATE_MARK_NAME, LOST_MARK_NAME, MARK_NAME, failure_mark, is_repairable
 from odradek.sql.runtime.server.processing_log import FAILURE_PREFIX
 from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.settings import (
@@ -59,6 +58,7 @@ from odradek.sql.runtime.server.settings import (
     SqlSettings,
 )
 from odradek.sql.runtime.server.state import Deployment
+from odradek.sql.runtime.server.state_faults import RECOMPUTE, StateFaultLog, state_faults
 from odradek.streams.assignment.partitions import PartitionCountChanged
 from odradek.streams.assignment.task_id import HostInfo
 from odradek.streams.assignment.topology_change import IncompatibleTopology
@@ -147,9 +147,9 @@ def build_query(
 
     def on_failure(failure: ProcessingFailure) -> None:
         if mark is not None and not failure.is_warning and not (unread is not None and unread.note(failure)):
-            failure = failure._replace(record=None)
             if offset_values is not None:
-                offset_values[MARK_NAME] = mark.value
+                offset_values[MARK_NAME if is_repairable(failure, plan.root) else LOST_MARK_NAME] = mark.value
+            failure = failure._replace(record=None)
         record_failure(deployment.query.id, failure)
 
     if isinstance(plan, ViewQueryPlan):
@@ -199,7 +199,7 @@ class QueryRunner(Runner):
         # What the current run adds to its offsets, and the names of the values that all tasks have committed.
         self._offset_values: dict[str, int] = {}
         self._committed_marks: set[str] = set()
-        self._unread = None if (mark := failure_mark(deployment)) is None else UnreadInputs(services, deployment, mark, skips)
+        self._unread = UnreadInputs(services, deployment, skips) if self.view is None else None
         self.time_account = None if self.view is None else TimeAccount(services.view_time)
         self._state_path: Path | None = None
         self._catalogs = catalogs
@@ -340,7 +340,7 @@ class QueryRunner(Runner):
 
     async def refresh_unread(self) -> None:
         if self._unread is not None:
-            self._unread.note_committed(await self._services.cluster.committed_values(self.deployment.application_id))
+            self._note_committed(await self._services.cluster.committed_values(self.deployment.application_id), [])
 
     async def update_warnings(self) -> None:
         table_topics = [] if self.running is None else self.running.query.app.topology().table_topics()
@@ -365,8 +365,8 @@ class QueryRunner(Runner):
         """The committed offsets also cover the tasks of other servers, and earlier runs."""
         if self._unread is not None:
             self._unread.note_committed(committed)
-        if (mark := failure_mark(self.deployment)) is not None:
-            self._has_late = self._has_late or any(values.get(LATE_MARK_NAME) == mark.value for values in committed.values())
+            self._services.processing_log.note_committed(self.deployment.query.id, committed.values())
+            self._has_late = self._has_late or any(LATE_MARK_NAME in values for values in committed.values())
         self._committed_marks = {name for values in committed.values() for name in values}
         if table_topics:
             total: Counter[str] = Counter()

@@ -7,22 +7,19 @@ from typing import final
 
 from odradek.client import TopicPartition
 from odradek.sql.engines.streaming.processing_log import ProcessingFailure
-from odradek.sql.engines.unread_spans import OpenSpan, SkipControl, SpanWriter, open_spans, spans_in
-from odradek.sql.language.catalog.plan import Read
-from odradek.sql.runtime.server.failure_marks import FailureMark
+from odradek.sql.engines.unread_spans import OpenSpan, SkipControl, SpanWriter, open_spans
+from odradek.sql.runtime.server.failure_marks import span_readers
 from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.state import Deployment
 
 
 @final
 class UnreadInputs:
-    """A reader's name has the query's `mark`, so its spans end when the query is replaced."""
+    """A replacement of the query does not read its records again, so the spans outlast it."""
 
-    def __init__(self, services: Services, deployment: Deployment, mark: FailureMark, control: SkipControl) -> None:
+    def __init__(self, services: Services, deployment: Deployment, control: SkipControl) -> None:
         self._services, self._control = services, control
-        sources = [step.source for step in deployment.query.plan.root.walk() if isinstance(step, Read)]
-        subjects = sorted({subject for source in sources if (subject := source.skip_subject) is not None})
-        self._subjects = {f"{mark.value:x}.{index}": subject for index, subject in enumerate(subjects)}
+        self._subjects = span_readers(deployment)
         self._committed: Mapping[TopicPartition, Mapping[str, int]] = {}
 
     def note(self, failure: ProcessingFailure) -> bool:
@@ -33,9 +30,6 @@ class UnreadInputs:
         readers = [reader for reader, subject in self._subjects.items() if subject.topic == record.topic]
         if values is None or not readers:
             return False
-        for span in spans_in(values):
-            if span.reader not in self._subjects:
-                del values[span.name]
         for reader in readers:
             SpanWriter(self._control, values, reader, self._subjects[reader], record.partition).add(record.offset)
         return True

@@ -17,9 +17,9 @@ from odradek.services.upstream.view_heartbeats import ViewHeartbeat, view_heartb
 from odradek.sql.runtime.databases.source_catalogs import DENIED_RETRY_S, LOOKUP_S_MAX
 from odradek.sql.runtime.databases.source_health import Origin, SourceHealth
 from odradek.sql.runtime.ddl.view_query import view_plan_of
-from odradek.sql.runtime.running.feeders import feeders_of
 from odradek.sql.runtime.running.output_guard import OutputGuard
 from odradek.sql.runtime.running.runner_base import Runner
+from odradek.sql.runtime.server.feeders import feeders_of
 from odradek.sql.runtime.server.services import Services
 
 log = logging.getLogger("odradek.sql")

@@ -13,7 +13,7 @@ import re
 import sys
 import time
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final, NamedTuple, final
 
@@ -25,7 +25,9 @@ from odradek.sql.engines.unread_spans import OpenSpan
 from odradek.sql.runtime.server.cluster import Cluster
 from odradek.sql.runtime.server.failure_marks import FailureMark
 from odradek.sql.runtime.server.settings import LOG_INCLUDES_ROWS, LOG_PARTITIONS, LOG_REPLICAS, LOG_STREAM, LOG_TOPIC, SERVICE_ID
+from odradek.sql.runtime.server.state_faults import RECOMPUTE
 from odradek.sql.sqlstates import CONDITION_NAMES
+from odradek.streams.runtime.positions.offset_metadata import decode_offset_metadata
 
 log = logging.getLogger("odradek.sql")
 
@@ -47,7 +49,10 @@ _DATA_BYTES_MAX: Final = 256 << 10
 _EXAMPLES_MAX: Final = 3
 _EXAMPLE_LENGTH_MAX: Final = 800
 FAILURE_PREFIX: Final = "rows or values may be missing (see the processing log): "
-_EARLIER_FAILURE: Final = f"{FAILURE_PREFIX}A record or an expression has failed on another server or in an earlier run."
+_EARLIER_FAILURE: Final = (
+    f"{FAILURE_PREFIX}A record or an expression has failed on another server or in an earlier run. "
+    f"CREATE OR REPLACE does not read the records again. {RECOMPUTE}"
+)
 # Failures that differ only in their offset and partition are of one kind.
 _LOCATION: Final = re.compile(r"offset [0-9]+|-[0-9]+$")
 # The reasons of this many unreadable records of a query stay in memory.
@@ -108,7 +113,7 @@ class ProcessingLog:
     def watch(self, query_id: str, since_ms: int, mark: FailureMark | None) -> None:
         """Collect examples of a query's failures, without those of its earlier definitions."""
         self._watched[query_id] = since_ms, {}
-        self._reasons[query_id] = {}
+        self._reasons.setdefault(query_id, {})
         self._marked.discard(query_id)
         if mark is not None:
             self._marks[query_id] = mark
@@ -118,6 +123,11 @@ class ProcessingLog:
         self._marks.pop(query_id, None)
         for by_query in (self._watched, self._reasons, self.counts, self.expression_counts):
             by_query.pop(query_id, None)
+
+    def note_committed(self, query_id: str, committed: Iterable[Mapping[str, int]]) -> None:
+        """`committed` has the values of each partition's offset metadata."""
+        if query_id in self._marks and self._marks[query_id].is_in(committed):
+            self._marked.add(query_id)
 
     def examples(self, query_id: str) -> list[Example]:
         found = list(self._watched[query_id][1].values()) if query_id in self._watched else []
@@ -176,8 +186,8 @@ class ProcessingLog:
             return {}
         marked = {}
         for query_id, mark in unknown.items():
-            metadata = [offset.metadata or "" for offset in offsets[mark.group].values()]
-            if mark.is_in(metadata):
+            committed = [decode_offset_metadata(offset.metadata or "")[1] for offset in offsets[mark.group].values()]
+            if mark.is_in(committed):
                 marked[query_id] = mark
         return marked
 

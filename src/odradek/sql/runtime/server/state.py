@@ -40,6 +40,7 @@ from odradek.sql.runtime.ddl.replacement_rules import outgrown_sources
 from odradek.sql.runtime.ddl.replacing import switched
 from odradek.sql.runtime.ddl.sink_commands import SINK_STATEMENTS, plan_sink_statement
 from odradek.sql.runtime.ddl.view_query import view_plan_of
+from odradek.sql.runtime.server.left_faults import LeftFaults, remaining, with_recorded
 from odradek.sql.runtime.server.other_readers import with_detached
 
 RECORD_VERSION: Final = 1
@@ -155,6 +156,8 @@ class State:
     origins: Mapping[str, frozenset[str]] = field(default_factory=dict)
     # What last defined each ("relation", name), and each ("query", id) of INSERT INTO. The tree has the custom types of that time.
     statements: Mapping[tuple[str, str], tuple[Statement, CommandRecord]] = field(default_factory=dict)
+    # By the name of a stream or table.
+    left_faults: Mapping[str, LeftFaults] = field(default_factory=dict)
     command_count: int = 0
     is_terminated: bool = False
 
@@ -222,6 +225,7 @@ def decide(
     """Plan a statement. Without `facts`, this reads the registry and the topics. Raises SqlError."""
     state = replace(state, command_count=state.command_count + 1)
     if isinstance(statement, ControlQuery):
+        state = replace(state, left_faults=with_recorded(state.left_faults, record.facts))
         return _control(state, statement, record.query_ids)
     if isinstance(statement, TransferOwner):
         return _transfer(state, statement, record.owner)
@@ -237,6 +241,7 @@ def decide(
     query, state = command.start, _with_provenance(state, command, record.owner)
     state = replace(_without(state, [one for one in command.stop if query is None or one != query.id]), catalog=command.catalog)
     state = _with_statement(state, command, statement, record)
+    state = replace(state, left_faults=remaining(state.left_faults, state.catalog))
     if command.renamed is not None:
         state = _with_current_queries(state)
     if query is not None:

@@ -103,6 +103,7 @@ from odradek.sql.runtime.server.state import (
     replay,
     written_topic,
 )
+from odradek.sql.runtime.server.termination import with_left_faults
 from odradek.web.access.caller import principal_of
 
 if TYPE_CHECKING:
@@ -398,6 +399,8 @@ class Writer:
                     audit_transfer(change.permissions, state, outcome.state)
                 else:
                     audit_change(change.permissions, state, outcome)
+                if isinstance(change.statement, ControlQuery):
+                    record = await with_left_faults(services, record, state, outcome.state)
                 warnings = await self._delete_connectors(state, outcome.state, change)
                 await append.send(outcome.command_id, msgspec.json.encode(record))
                 warnings += await perform(services, state, outcome, change)

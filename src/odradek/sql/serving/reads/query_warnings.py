@@ -24,6 +24,8 @@ from odradek.sql.runtime.ddl.view_query import view_plan_of
 from odradek.sql.runtime.running.circuit_runner import CircuitRunner
 from odradek.sql.runtime.running.persistent import PersistentQueries
 from odradek.sql.runtime.running.runner import QueryRunner
+from odradek.sql.runtime.server.feeders import left_faults_of
+from odradek.sql.runtime.server.left_faults import describe_faults
 from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.state import Deployment
 from odradek.sql.runtime.server.visibility import reads_all, sees_query
@@ -38,6 +40,7 @@ _EARLY_REFRESH_S: Final = 0.4
 _STALE_WAIT_S: Final = 10.0
 _HIDDEN: Final = "The result may be incomplete or outdated: a query that feeds it {}. Its owner sees the reason in SHOW QUERIES."
 _HIDDEN_SOURCE: Final = "The result may be incomplete or outdated: a topic that feeds it is behind its database. Ask the owner of the view."
+_HIDDEN_LEFT: Final = "The result is incomplete: a terminated query that fed it had errors. Its owner sees the reason in DESCRIBE."
 _APART: Final = (
     "The result may combine different commits of a database: {} does not advance together with the statement's other tables and views. "
     "To read one commit, use only one source's tables and the views that read nothing else, or one view with CONSISTENCY = 'TRANSACTION'."
@@ -133,6 +136,8 @@ class QueryWarnings:
 
     def evidence(self, source: str) -> list[object] | None:
         """What the findings about a source derive from, other than the catalog. None if a read has to wait for some of it."""
+        if left_faults_of(self._services.state, (source,)):
+            return None
         origins = self._origins_of((source,))
         found: list[object] = [self._health.findings(origin) for origin in origins]
         found += [self._health.connector(origin) for origin in origins if origin.upstream is None]
@@ -260,7 +265,7 @@ class QueryWarnings:
 
     async def faults(self, sources: Sequence[str], caller: Caller) -> list[Finding]:
         """The faults of all queries that feed these sources, directly or not."""
-        found = []
+        found = [Finding(text, INCOMPLETE) for text in self._left(sources, caller)]
         for query_id in self._feeding(sources):
             if (runner := self._queries.runners.get(query_id)) is None:
                 continue
@@ -305,7 +310,7 @@ class QueryWarnings:
 
     def of_sources(self, sources: Sequence[str], caller: Caller) -> list[str]:
         """The warnings and errors of all queries that feed these sources, directly or not."""
-        found = []
+        found = self._left(sources, caller)
         for query_id in self._feeding(sources):
             runner, own = self._queries.runners.get(query_id), [f"{query_id}: {one}" for one in self._known(query_id)]
             if runner is not None and runner.has_failed:
@@ -317,6 +322,14 @@ class QueryWarnings:
                     hidden = _HIDDEN.format("has warnings" if runner and runner.is_active else "is not running")
                     own = [f"{query_id}: {runner.denial}" if is_visible and runner and runner.denial else hidden]
             found += own
+        return found
+
+    def _left(self, sources: Sequence[str], caller: Caller) -> list[str]:
+        """What terminated queries have left. The details name the result and its inputs."""
+        state, found = self._services.state, []
+        for name, faults in left_faults_of(state, sources).items():
+            topics = [state.catalog.sources[name].topic, *(span.subject.topic for span in faults.spans)]
+            found += describe_faults(name, faults) if not caller.has_acls or reads_all(caller, topics) else [_HIDDEN_LEFT]
         return found
 
     def _known(self, query_id: str) -> list[str]:

@@ -1,6 +1,6 @@
 """Commits the faults of a persistent query's state with its offsets, so that they outlast restarts and reach the other servers.
 
-Unlike a `FailureMark`, they also outlast CREATE OR REPLACE, which keeps the state.
+They also outlast CREATE OR REPLACE, which keeps the state.
 """
 
 from __future__ import annotations

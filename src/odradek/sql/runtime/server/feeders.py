@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
+from odradek.sql.runtime.server.left_faults import LeftFaults
 from odradek.sql.runtime.server.state import Deployment, State
 
 
@@ -24,3 +25,11 @@ def feeders_of(state: State, sources: Iterable[str]) -> list[Deployment]:
     for name in sources:
         visit(name)
     return list(found.values())
+
+
+def left_faults_of(state: State, sources: Sequence[str]) -> dict[str, LeftFaults]:
+    """The faults that terminated queries have left in these sources, or in those that feed them."""
+    if not state.left_faults:
+        return {}
+    names = [*sources, *(name for feeder in feeders_of(state, sources) for name in feeder.query.sources)]
+    return {name: state.left_faults[name] for name in names if name in state.left_faults}
