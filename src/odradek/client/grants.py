@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterable, Mapping
-from typing import Final
+from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.client.errors import BrokerError
@@ -14,6 +14,11 @@ _DENIALS: Final = (ErrorCode.TOPIC_AUTHORIZATION_FAILED, ErrorCode.GROUP_AUTHORI
 
 # An option of `odradek acl create` and its resource, such as `("--read", "group:mail")`.
 Grant = tuple[str, str]
+
+
+@final
+class DenialWithAdvice(BrokerError):
+    """A denial whose message already has the command that grants the ACLs."""
 
 
 def is_denial(error: BaseException) -> bool:

@@ -23,7 +23,7 @@ from odradek.client.blocking.consumer import Consumer as BlockingConsumer
 from odradek.client.connection.connector import TokenSource
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.errors import BrokerError
-from odradek.client.grants import grant_advice, is_denial
+from odradek.client.grants import DenialWithAdvice, grant_advice, is_denial
 from odradek.client.processing.core.options import ProcessOptions
 from odradek.client.processing.core.statistics import ProcessingStatistics
 from odradek.client.processing.dead_letter_topic import processing_grants
@@ -98,9 +98,9 @@ class Session:
                 stack.push_async_callback(calls.close)
                 await self._consume(calls)
         except BrokerError as error:
-            if not is_denial(error) or (advice := self._grant_advice()) in error.message:
+            if not is_denial(error) or isinstance(error, DenialWithAdvice):
                 raise
-            raise BrokerError(error.code, f"{error.message.rstrip('.')}; {advice}") from error
+            raise BrokerError(error.code, f"{error.message.rstrip('.')}; {self._grant_advice()}") from error
         finally:
             self.has_ended = True
 

@@ -14,7 +14,7 @@ from odradek.client.connection.connector import Connector
 from odradek.client.consumer.core.consumer_record import ConsumerRecord
 from odradek.client.dead_letters.retention import create_dlq_topic
 from odradek.client.errors import BrokerError, BufferFull
-from odradek.client.grants import Grant, grant_advice, is_denial
+from odradek.client.grants import DenialWithAdvice, Grant, grant_advice, is_denial
 from odradek.client.processing.core.dead_letter import SHORT_TEXT_BYTES_MAX, TEXT_BYTES_MAX, Stage, dead_letter_headers
 from odradek.client.producer.failures import log_failure
 from odradek.client.producer.producer import Producer
@@ -103,7 +103,7 @@ class DeadLetterTopic:
 
     def _denied(self, action: str) -> BrokerError:
         advice = grant_advice(self._settings.given, processing_grants(self._sources, self._group_id, self.name))
-        return BrokerError(
+        return DenialWithAdvice(
             ErrorCode.TOPIC_AUTHORIZATION_FAILED, f"not authorized to {action} the dead-letter topic {self.name!r}; {advice}"
         )
 

@@ -21,6 +21,15 @@ _GENERATED = r"(?:KSTREAM|KTABLE|COGROUPKSTREAM)-[A-Z-]+-[0-9]{10}[a-zA-Z-]*|.+-
 class IncompatibleTopology(AssignmentError):
     """The topology differs from that of an earlier run in a way that would lose state or records."""
 
+    # The message without its remedy, if the remedy is to compute the state again. SQL does that in another way.
+    wrong_state: str | None = None
+
+
+def wrong_state_error(problem: str, remedy: str) -> IncompatibleTopology:
+    error = IncompatibleTopology(f"{problem}. {remedy}")
+    error.wrong_state = problem
+    return error
+
 
 @dataclass(frozen=True, slots=True)
 class ExistingTopics:

@@ -171,10 +171,12 @@ class InternalTopics:
         return {name: len(topic.partitions) for name, topic in topics.items() if topic.partitions and not topic.is_internal}
 
 
-def report_incompatibility(reason: str, settings: StreamsSettings) -> None:
+def report_incompatibility(reason: str, settings: StreamsSettings, *, wrong_state: str | None = None) -> None:
     """Raise IncompatibleTopology or log a warning, as `topology.change.check` selects."""
     if settings[TOPOLOGY_CHANGE] == "fail":
-        raise IncompatibleTopology(f"{reason}. To start anyway, set topology.change.check=warn")
+        error = IncompatibleTopology(f"{reason}. To start anyway, set topology.change.check=warn")
+        error.wrong_state = wrong_state
+        raise error
     log.warning(
         "the topology is incompatible with the existing internal topics: %s",
         reason,

@@ -187,7 +187,7 @@ def test_silent_source_warns_and_fails_only_after_a_limit(kafka, server, sql, mo
         assert "the connector app has been stopped or disconnected" in read(sql, query)[1]
 
     administer(kafka, lambda admin: write_reason(admin, "app.orders", "the connector app has failed", Condition.DOUBTFUL))
-    assert "the connector app has failed" in read(sql, queries[0])[1]
+    assert "the connector app has failed" in str(failure(sql, queries[0]))
     administer(kafka, lambda admin: write_reason(admin, "app.orders", "it is being repaired"))
     assert "it is being repaired" in str(failure(sql, queries[0]))
     administer(kafka, lambda admin: write_reason(admin, "app.orders", ""))

@@ -116,7 +116,7 @@ def test_plan_takes_another_route_only_for_the_run_that_finds_many_rows(server, 
 
 def test_error_of_a_reused_plan_quotes_its_own_values(client):
     for key in (3, 4):
-        with pytest.raises(psycopg.errors.DivisionByZero, match=rf"V.ID = {key}\)"):
+        with pytest.raises(psycopg.errors.DivisionByZero, match=rf"v.id = {key}\)"):
             client.execute(f"SELECT id FROM v WHERE id = {key} AND 1 / (cents - id) = 0")
 
 

@@ -85,7 +85,6 @@ _KEY_CHECK_S: Final = 5.0
 _HEALTHY_CHECKS: Final = 3
 # Lambdas and table functions multiply the work for one record.
 _COSTLY: Final = re.compile(r"=>|EXPLODE|UNNEST|GENERATE_SERIES", re.IGNORECASE)
-_NEEDS_REBUILD: Final = re.compile(r"(?P<problem>.*?)(\. To |; ).*odradek streams rebuild")
 _BUSY_S: Final = 1.0
 # A dropped view gets this long to finish a batch, whose result is no longer needed.
 _DROPPED_CLOSE_S: Final = 3.0
@@ -544,8 +543,8 @@ def _explained(error: Exception, query_id: str, *, is_view: bool) -> str:
             f"The query cannot continue exactly: {error.problem}. {RECOMPUTE} "
             f"To keep its state, although it may miss or repeat records, run `{error.command}`."
         )
-    if isinstance(error, IncompatibleTopology) and (found := _NEEDS_REBUILD.match(str(error))) and not is_view:
-        return f"The query cannot continue exactly: {found['problem']}. {RECOMPUTE}"
+    if isinstance(error, IncompatibleTopology) and error.wrong_state is not None and not is_view:
+        return f"The query cannot continue exactly: {error.wrong_state}. {RECOMPUTE}"
     if isinstance(error, ValueTooLarge) and is_view:
         return (
             f"{error.problem}. To continue, run `odradek topic alter {error.topic} --set max.message.bytes=BYTES`, "

@@ -17,7 +17,7 @@ from odradek.client import AdminClient, ConsumerRecord, TopicPartition
 from odradek.client.admin.core.offset_calls import Committed
 from odradek.services.core.offset_values import value_name
 from odradek.streams.assignment.partitions import AssignmentError, lay_out_tasks
-from odradek.streams.assignment.topology_change import IncompatibleTopology
+from odradek.streams.assignment.topology_change import IncompatibleTopology, wrong_state_error
 from odradek.streams.edits.deployed import Deployed
 from odradek.streams.processors.timestamps import to_timestamp
 from odradek.streams.records import RecordMetadata
@@ -135,11 +135,11 @@ class InputPlacement:
                 raise _unknown_state(found.misplaced)
             self._check_can_realign(group, found.misplaced, has_state=has_state)
             if has_state and self._was_overtaken(group, found.misplaced, name, count):
-                reason = (
+                problem = (
                     f"the record at {_position(found.misplaced)} is not in the partition of its key, and a join has already committed "
-                    f"the results of later records without it. To correct them, {_REBUILD}"
+                    "the results of later records without it"
                 )
-                report_incompatibility(reason, self._clients.settings)
+                report_incompatibility(f"{problem}. To correct them, {_REBUILD}", self._clients.settings, wrong_state=problem)
             details = {"topics": topics, "record": _position(found.misplaced)}
             placed.notes.append(("the producers use different partitioners, so the input is repartitioned", details))
             return Placement(name, count, is_realigned=True)
@@ -237,9 +237,8 @@ class InputPlacement:
     def _only(self, group: KeyedInputs, recorded: set[str]) -> str:
         topics = ", ".join(sorted(self._topics(group)))
         if len(recorded) > 1:
-            raise IncompatibleTopology(
-                f"the state of {topics} was computed with the partitioners {', '.join(sorted(recorded))}; {_REBUILD}"
-            )
+            problem = f"the state of {topics} was computed with the partitioners {', '.join(sorted(recorded))}"
+            raise wrong_state_error(problem, f"To compute it again, {_REBUILD}")
         if DECLARED in recorded and group.declared_name != DECLARED:
             raise IncompatibleTopology(f"the state of {topics} needs the function that was their partitioner=; restore it, or {_REBUILD}")
         return min(recorded)
@@ -308,8 +307,9 @@ def _position(record: ConsumerRecord) -> str:
 
 
 def _unknown_state(record: ConsumerRecord) -> IncompatibleTopology:
-    return IncompatibleTopology(
+    return wrong_state_error(
         f"the record at {_position(record)} is not in the partition of its key, and the state may have that key in another task, "
-        f"because an earlier version did not check this. To compute the state again, {_REBUILD}. If the producers always put a key "
-        'into the same partition, pass their function as partitioner= to the source instead, or pass partitioner="unchecked"'
+        "because an earlier version did not check this",
+        f"To compute the state again, {_REBUILD}. If the producers always put a key "
+        'into the same partition, pass their function as partitioner= to the source instead, or pass partitioner="unchecked"',
     )
