@@ -17,6 +17,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from odradek.client.producer import exit_status
 from tests.simulator.backup import simulation as backup
 from tests.simulator.client_simulation import simulate_application, simulate_client
 from tests.simulator.cluster_coordinators import simulate_cluster_coordinators
@@ -135,6 +136,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         print("stopped", file=sys.stderr)
     sums = ", ".join(f"{number} {what}" for what, number in sorted(counts.items()))
     print(f"{ran} seeds from {first} of {options.seconds} s each, {len(failed)} failed: {sums}")
+    # The simulated programs that were killed have lost records, which would make this process exit with status 120.
+    exit_status.forget_all()
     return 1 if failed else 0
 
 

@@ -6,8 +6,9 @@ import asyncio
 import threading
 from collections.abc import AsyncIterator, Callable, Coroutine, Generator
 from concurrent.futures import Future
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from functools import partial
+from types import SimpleNamespace
 from typing import Any
 
 from odradek.client import blocking
@@ -78,6 +79,8 @@ class LockstepProducer:
         self._blocking: Any = blocking.Producer(*arguments, **options)
         self._blocking._thread = thread = _VirtualLoopThread()
         self._blocking._direct = DirectSend(self._blocking._client, thread, DeliveryFuture)
+        # The program has one thread. The real ones that run its calls have ids that differ from run to run.
+        self._blocking._flushing_threads = SimpleNamespace(flushing=nullcontext)
 
     async def __aenter__(self) -> LockstepProducer:
         await self._blocking._client.__aenter__()
