@@ -87,7 +87,7 @@ def test_removed_column_stops_only_the_readers_that_use_it(cluster, sql, tmp_pat
     assert failed_queries(sql) == {"COUNTS"}
     sql.run("shop", "INSERT INTO sales VALUES ('a', 2);")
     wait_until(lambda: read(sql, "bank", "amounts") == [("a", 2)])
-    with pytest.raises(psycopg.Error, match="it reads SUMS, which its owner has changed"):
+    with pytest.raises(psycopg.Error, match="it reads sums, which its owner has changed"):
         read(sql, "bank", "counts")
 
     sql.run("shop", "DROP STREAM sales CASCADE;")
