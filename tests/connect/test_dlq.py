@@ -103,8 +103,11 @@ def test_letters_belong_to_the_connector_that_wrote_them_when_several_share_a_to
     assert worker("POST /connectors/other/dlq/discard", {"ids": ids}) == (200, {"discarded": 2})
     assert places() == [("other", 2)]
 
+    # A restart is asynchronous, so the former task could still get the record. Only a new task creates the DLQ again.
+    worker("PUT /connectors/other/stop")
+    worker.wait_for("other", "STOPPED")
     assert main(["topic", "delete", "shared", "--yes", "-b", broker.bootstrap]) == 0
-    worker("POST /connectors/other/restart?includeTasks=true")
+    worker("PUT /connectors/other/resume")
     broker.topic("other").send(b"d")
     wait_until(lambda: places() == [("other", 3)])
 
