@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from odradek.base.error_codes import ErrorCode, error_entry
 from odradek.base.errors import ProtocolViolation, RequestRefused
-from odradek.base.identifiers import TopicPartition
+from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
 from odradek.broker.handlers.share_group_steps import call_share_groups, require_share_groups
 from odradek.broker.requests.context import RequestContext
 from odradek.controller.topic_names import SHARE_GROUP_STATE_TOPIC
@@ -35,8 +35,6 @@ if TYPE_CHECKING:
 
 LIST_OFFSETS_TIMEOUT_S: Final = 5.0
 CONSUMER_REPLICA_ID: Final = -1
-LATEST_TIMESTAMP: Final = -1
-EARLIEST_TIMESTAMP: Final = -2
 
 
 async def handle(node: Node, request: DescribeShareGroupOffsetsRequest, context: RequestContext) -> DescribeShareGroupOffsetsResponse:

@@ -55,7 +55,7 @@ from odradek.client.share.session import IDLE_S_MAX, ShareSession
 from odradek.config.client import common_settings as common
 from odradek.config.client import consumer_settings as setting
 from odradek.config.client.load import Given
-from odradek.config.client.share_consumer_settings import ALLOW_AUTO_CREATE_TOPICS, MAX_POLL_INTERVAL_MS, SHARE_CONSUMER_SETTINGS
+from odradek.config.client.share_consumer_settings import MAX_POLL_INTERVAL_MS, SHARE_CONSUMER_SETTINGS
 
 log = logging.getLogger("odradek.client")
 
@@ -129,7 +129,7 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
         self._leaders = TopicLeaders(
             requester,
             age_ms_max=values[common.METADATA_MAX_AGE_MS],
-            may_create=values[ALLOW_AUTO_CREATE_TOPICS],
+            may_create=values[setting.ALLOW_AUTO_CREATE_TOPICS],
             on_change=self._background._route,
         )
         coordinator = GroupCoordinator(requester, group_id, values[common.REQUEST_TIMEOUT_MS] / 1_000)
@@ -507,7 +507,7 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
         """Name a subscribed topic that does not exist, once, because it may be misspelled."""
         if self._leaders.error_of(name) != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
             self._missing_topics.discard(name)
-        elif name not in self._missing_topics and not self._settings.is_given(ALLOW_AUTO_CREATE_TOPICS):
+        elif name not in self._missing_topics and not self._settings.is_given(setting.ALLOW_AUTO_CREATE_TOPICS):
             self._missing_topics.add(name)
             log.warning("the topic %s does not exist; the consumer waits for it to be created", name)
 

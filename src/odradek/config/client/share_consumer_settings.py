@@ -8,7 +8,6 @@ from odradek.config.declaration import INERT, REFUSED, boolean, integer, optiona
 from odradek.config.setting import Setting
 from odradek.config.validators import OneOfAnyCase
 
-ALLOW_AUTO_CREATE_TOPICS = boolean("allow.auto.create.topics", False, "Whether subscribing to a missing topic may create it.")
 MAX_POLL_INTERVAL_MS = integer(
     "max.poll.interval.ms", 300_000, "How long the lock of a polled record is renewed while it is not acknowledged.", minimum=1
 )
@@ -26,7 +25,7 @@ SHARE_CONSUMER_SETTINGS: dict[str, Setting[object]] = {
     setting.name: setting
     for setting in (
         *COMMON_SETTINGS,
-        ALLOW_AUTO_CREATE_TOPICS,
+        consumer.ALLOW_AUTO_CREATE_TOPICS,
         consumer.CHECK_CRCS,
         consumer.CLIENT_RACK,
         consumer.DEFAULT_API_TIMEOUT_MS,
