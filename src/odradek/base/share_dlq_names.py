@@ -56,6 +56,12 @@ def group_part_of(dlq_topic: str) -> str:
     return found["group"] if found["source"] else found["group"][: -len(_HASH_MARKER) - _HASH_LENGTH]
 
 
+def group_id_of(dlq_topic: str) -> str | None:
+    """The group of a share group's DLQ, or None if its name has a hash in place of the group id."""
+    part = group_part_of(dlq_topic)
+    return None if _HASH_MARKER in part else part
+
+
 def companion_name(dlq_topic: str, role: str) -> str:
     """The topic with this role for any DLQ. A suffix would change the source topic in the name of a share group's DLQ."""
     if is_share_dlq(dlq_topic):

@@ -162,7 +162,7 @@ class Registry:
         if not is_import and not is_forced:
             earlier = self._earlier_versions(subject, config)
             messages = await self._incompatible(earlier, content, parsed, config)
-            messages = messages or await self._reused_numbers(subject, content, parsed, config)
+            messages = messages or await self._reused_numbers(subject, earlier, content, parsed, config)
             if messages:
                 raise incompatible(self.rules.incompatible_code, subject, messages)
             if paths := unchecked_paths(earlier, content, config):
@@ -226,10 +226,12 @@ class Registry:
                 return [*reserved, *messages_for(old, differences, config)]
         return reserved
 
-    async def _reused_numbers(self, subject: str, content: Content, parsed: ParsedSchema, config: SubjectConfig) -> list[str]:
+    async def _reused_numbers(
+        self, subject: str, earlier: Sequence[SchemaVersion], content: Content, parsed: ParsedSchema, config: SubjectConfig
+    ) -> list[str]:
         if parsed.schema_type is not SchemaType.PROTOBUF:
             return []
-        compared = compared_with(self._earlier_versions(subject, config), content, config)
+        compared = compared_with(earlier, content, config)
         if not compared:
             return []
         from odradek.registry.number_reuse import reused_number_messages
@@ -250,7 +252,7 @@ class Registry:
             versions = versions[-1:] if version == LATEST else [one for one in versions if one.version == version]
         messages = await self._incompatible(versions, content, parsed, config)
         if not messages and version in (None, LATEST):
-            return await self._reused_numbers(subject, content, parsed, config)
+            return await self._reused_numbers(subject, self._earlier_versions(subject, config), content, parsed, config)
         return messages
 
     async def change(self, decide: Callable[[], tuple[Response, Sequence[TopicRecord]]]) -> Response:

@@ -15,6 +15,7 @@ from decimal import Decimal
 from typing import Any, Final, final
 
 from odradek.changes.column_types import logical_type
+from odradek.schema.positional_numbers import is_shifted
 from odradek.values.conversion import Convert, chained
 from odradek.values.defaults import default_value
 from odradek.values.model import NULL, PER_SECOND, TIME_KINDS, Field, Type
@@ -63,9 +64,7 @@ def closest_branch(written: Type, wanted: Type) -> Field | None:
 def has_stable_numbers(written: Type, wanted: Type) -> bool:
     """Whether numbers identify the fields of two messages. Converters number columns by position, so a new one shifts the others."""
     old, new = ({one.name: one.number for one in type_.fields if one.number} for type_ in (written, wanted))
-    pairs = sorted((old[name], new[name]) for name in old.keys() & new.keys())
-    is_shifted = any(before != after for before, after in pairs) and pairs == sorted(pairs, key=lambda pair: pair[1])
-    return bool(old and new) and not (is_shifted and all(max(one.values()) == len(one) for one in (old, new)))
+    return bool(old and new) and not is_shifted(old, new)
 
 
 def matched_fields(written: Type, wanted: Type) -> dict[str, Field]:

@@ -9,7 +9,7 @@ from enum import Enum, auto
 from typing import Final, final
 
 from odradek.base.errors import OdradekError
-from odradek.base.share_dlq_names import group_part_of, is_share_dlq, source_of
+from odradek.base.share_dlq_names import group_id_of, is_share_dlq, source_of
 from odradek.cli.common.chosen_cluster import failure_of, settings_for
 from odradek.cli.problems import CommandFailed
 from odradek.client.dead_letters.core.letter import DeadLetter, Owner, OwnerKind
@@ -39,8 +39,7 @@ class NeededAccess:
         self._topic = topic
         self._action = action
         self._origins_by_owner: dict[Owner, set[str]] = {}
-        # The name of an automatic DLQ has its group, unless that was replaced with a hash.
-        if is_share_dlq(topic) and "--" not in (name := group_part_of(topic)):
+        if is_share_dlq(topic) and (name := group_id_of(topic)) is not None:
             self.add(Owner(OwnerKind.SHARE_GROUP, name), ())
 
     def add(self, owner: Owner, letters: Iterable[DeadLetter]) -> None:

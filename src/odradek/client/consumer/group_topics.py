@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Collection, Mapping
 from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
+from odradek.client.connection.missing_topics import MissingTopics
 from odradek.client.connection.requester import Deadline, Requester
 from odradek.client.connection.topic_leaders import TopicLeaders
 from odradek.client.consumer.core.positions import Positions
 from odradek.client.consumer.core.subscription import Subscription
 from odradek.client.errors import BrokerError, ClientError
-
-log = logging.getLogger("odradek.client")
 
 # Waiting does not help with these errors, unlike with a topic that does not exist yet.
 _REASONS: Final[Mapping[int, str]] = {
@@ -34,7 +32,7 @@ class WatchedTopics:
         self._timeout_s = timeout_s
         self._of_group: frozenset[str] = frozenset()
         self._is_error_due = False
-        self._missing: set[str] = set()
+        self._missing = MissingTopics()
 
     def subscribe(self, subscription: Subscription | None) -> None:
         """Replace the subscription, or drop it for None."""
@@ -58,12 +56,8 @@ class WatchedTopics:
         return self._is_error_due
 
     def warn_of_missing(self) -> None:
-        """Name each subscribed topic that does not exist, once, because it may be misspelled."""
         names = self.subscription.names if self.subscription is not None else ()
-        missing = {name for name in names if self._leaders.error_of(name) == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION}
-        for name in sorted(missing - self._missing):
-            log.warning("the topic %s does not exist; the consumer waits for it to be created", name)
-        self._missing = missing
+        self._missing.warn(names, self._leaders)
 
     def raise_error(self) -> None:
         """Raise, once per metadata refresh, if a subscribed topic is invalid or denied, or the credentials are rejected."""

@@ -25,6 +25,7 @@ from odradek.client.arguments import check_topic_names
 from odradek.client.connection.broker_connection import VERSION, ClientIdentity
 from odradek.client.connection.connector import Connector, TokenSource, connector_for
 from odradek.client.connection.core.address import parse_addresses
+from odradek.client.connection.missing_topics import MissingTopics
 from odradek.client.connection.node_pool import NodePool
 from odradek.client.connection.requester import Requester
 from odradek.client.connection.topic_leaders import TopicLeaders
@@ -137,7 +138,7 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
         self._tasks = ClientTasks(lambda _: inbox.changed.set())
         self._sessions: dict[int, ShareSession] = {}
         self._session_by_locks: dict[Locks, ShareSession] = {}
-        self._missing_topics: set[str] = set()
+        self._missing_topics = MissingTopics()
         self._session_tasks: list[asyncio.Task[None]] = []
         self._is_started = self._is_stopping = self._is_rescheduled = False
         self._clock: Callable[[], float] = time.monotonic
@@ -487,12 +488,13 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
         """Give each session the assigned partitions that its broker leads."""
         if self._closing is not None:
             return
+        if not self._settings.is_given(setting.ALLOW_AUTO_CREATE_TOPICS):
+            self._missing_topics.warn(self._member.topics, self._leaders)
         routed: dict[int, set[SharePartition]] = {node_id: set() for node_id in self._sessions}
         for name in sorted(self._member.topics):
             topic = self._leaders.topic(name)
             if self._leaders.error_of(name) == ErrorCode.INVALID_TOPIC_EXCEPTION:
                 self._inbox.fail(BrokerError(ErrorCode.INVALID_TOPIC_EXCEPTION, f"{name!r} is not a valid topic name"))
-            self._warn_if_missing(name)
             for index, described in topic.partitions.items() if topic is not None else ():
                 broker = self._pool.broker(described.leader_id)
                 if topic is not None and broker is not None and (topic.topic_id, index) in self._member.assignment:
@@ -502,14 +504,6 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
             session = self._sessions.get(node_id) or self._open_session(node_id)
             session.partitions = frozenset(partitions)
             session.wake.set()
-
-    def _warn_if_missing(self, name: str) -> None:
-        """Name a subscribed topic that does not exist, once, because it may be misspelled."""
-        if self._leaders.error_of(name) != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-            self._missing_topics.discard(name)
-        elif name not in self._missing_topics and not self._settings.is_given(setting.ALLOW_AUTO_CREATE_TOPICS):
-            self._missing_topics.add(name)
-            log.warning("the topic %s does not exist; the consumer waits for it to be created", name)
 
     def _open_session(self, node_id: int) -> ShareSession:
         session = ShareSession(

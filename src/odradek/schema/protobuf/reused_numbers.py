@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from odradek.schema.parsed_schema import Difference
+from odradek.schema.positional_numbers import is_shifted
 from odradek.schema.protobuf.elements import Enum, Field, File, Message
 
 REUSED_KIND: Final = "FIELD_NUMBER_REUSED"
@@ -69,13 +70,7 @@ def revived_numbers(new: FieldsByMessage, earlier: FieldsByMessage, added: set[t
 
 
 def _is_shifted(old: FieldsByNumber, new: FieldsByNumber) -> bool:
-    """Whether a converter has numbered both versions by position, in which case readers match the fields by name."""
-    if not old or not new or max(old) != len(old) or max(new) != len(new):
-        return False
-    old_numbers, new_numbers = _numbers_by_name(old), _numbers_by_name(new)
-    common_names = [name for name in old_numbers if name in new_numbers]
-    has_moved = any(old_numbers[name] != new_numbers[name] for name in common_names)
-    return has_moved and sorted(common_names, key=old_numbers.__getitem__) == sorted(common_names, key=new_numbers.__getitem__)
+    return is_shifted(_numbers_by_name(old), _numbers_by_name(new))
 
 
 def _numbers_by_name(fields: FieldsByNumber) -> dict[str, int]:
