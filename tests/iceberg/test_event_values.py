@@ -51,12 +51,57 @@ def keyed_writer(folder, registry):
     return Writer(folder, RegisteredValues(registry, unwraps_events=True), Form.SCHEMA)
 
 
-def test_timestamptz_is_a_timestamp_and_infinity_is_a_misfit(tmp_path, registry):
+def test_timestamptz_is_a_timestamp_until_infinity_widens_it_to_text(tmp_path, registry):
     writer = keyed_writer(tmp_path, registry)
     writer.commit(change(registry, 1, at=(ZONED, TEXT)))
-    writer.commit(change(registry, 2, at=(ZONED, "2026-03-05T05:04:05.12+02:00")), change(registry, 3, at=(ZONED, "infinity")))
-    assert [row["at"] for row in writer.values()] == [INSTANT, INSTANT, None]
-    assert (writer.reports[-1]["misfits"], writer.keeping.may_differ) == (1, True)
+    writer.commit(change(registry, 2, at=(ZONED, "2026-03-05T05:04:05.12+02:00")))
+    assert [row["at"] for row in writer.values()] == [INSTANT, INSTANT]
+    writer.commit(change(registry, 3, at=(ZONED, "infinity")))
+    assert [row["at"] for row in writer.values()] == [INSTANT.isoformat(), INSTANT.isoformat(), "infinity"]
+    assert (writer.reports[-1]["misfits"], writer.keeping.may_differ) == (0, False)
+
+
+def test_appended_events_keep_times_that_are_out_of_range(tmp_path, registry):
+    writer = Writer(tmp_path / "unused")
+    writer.table = opened(tmp_path)
+    writer.keeping = TopicKeeping("orders", None, None, writer.table, None, RegisteredValues(registry), Form.SCHEMA)
+    writer.commit(change(registry, 1, day=(DATE, 20517), at=(ZONED, TEXT)), timestamp=1)
+    writer.commit(change(registry, 2, day=(DATE, 2_932_897), at=(ZONED, "-infinity")), timestamp=2)
+    rows = [value["after"] for value in writer.table.table.scan().to_arrow().sort_by("timestamp")["value"].to_pylist()]
+    assert [(row["day"], row["at"]) for row in rows] == [("2026-03-05", INSTANT.isoformat()), ("+10000-01-01", "-infinity")]
+
+
+def test_event_with_a_former_type_keeps_its_value_until_its_row_is_replaced(tmp_path, registry):
+    writer = keyed_writer(tmp_path, registry)
+    writer.commit(change(registry, 1, at=(LOCAL, 0)))
+    writer.commit(change(registry, 2, at=(LOCAL, 1)), change(registry, 1, at=(ZONED, TEXT)), timestamp=2)
+    assert [(row["at"], row["at__before_0"]) for row in writer.values()] == [(INSTANT, None), (None, "1970-01-01T00:00:00.000001")]
+    assert "The column at was retyped" in writer.table.properties["odradek.warning.copy"]
+
+    writer.commit(change(registry, 2, at=(ZONED, TEXT)), timestamp=3)
+
+    assert (writer.values(), writer.keeping.may_differ) == ([{"id": 1, "at": INSTANT}, {"id": 2, "at": INSTANT}], False)
+
+
+def test_retyped_column_widens_and_stays_wide(tmp_path, registry):
+    writer = keyed_writer(tmp_path, registry)
+    writer.commit(change(registry, 1, at=(ZONED, TEXT)))
+    for timestamp, (key, days) in enumerate([(1, 0), (2, -719_163), (3, 1)], 2):
+        writer.commit(change(registry, key, at=(DATE, days)), timestamp=timestamp)
+    assert writer.values() == [{"id": 1, "at": "1970-01-01"}, {"id": 2, "at": "0000-12-31"}, {"id": 3, "at": "1970-01-02"}]
+
+
+def test_json_event_with_a_former_type_keeps_its_value(tmp_path):
+    def with_schema(key, kind, code):
+        row = {"type": "struct", "optional": True, "fields": [{"field": "id", "type": "int32"}, {"field": "code", "type": kind}]}
+        source = {"field": "source", "type": "struct", "fields": [{"field": "table", "type": "string"}]}
+        fields = [row | {"field": "before"}, row | {"field": "after"}, source, {"field": "op", "type": "string"}]
+        return {"id": key}, {"schema": {"type": "struct", "fields": fields}, "payload": event("c", {"id": key, "code": code})}
+
+    writer = Writer(tmp_path)
+    writer.commit(with_schema(1, "string", "6"))
+    writer.commit(with_schema(2, "string", "007"), with_schema(1, "int32", 6), timestamp=2)
+    assert [(row["code"], row["code__before_0"]) for row in writer.values()] == [(6, None), (None, "007")]
 
 
 def test_text_column_of_an_earlier_release_stays_text(tmp_path, registry, monkeypatch):

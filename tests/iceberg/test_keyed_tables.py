@@ -147,9 +147,14 @@ def test_changes_that_cannot_be_applied_exactly_are_reported(tmp_path, caplog):
 
 
 def test_timestamp_after_the_year_9999_is_reported_as_a_misfit(tmp_path, caplog):
-    writer = Writer(tmp_path)
-    writer.commit((1, {"id": 1}), timestamp=time.time_ns())
-    assert (writer.reports[-1]["misfits"], [one.fields for one in caplog.records]) == (1, ["'timestamp' (1)"])
+    writer, nanoseconds = Writer(tmp_path), time.time_ns()
+    with pytest.raises(OdradekError, match="offset 0 has a timestamp after the year 9999"):
+        writer.commit((1, {"id": 1}), timestamp=nanoseconds)
+    writer.keeping.keeps_misfits = True
+    writer.commit((1, {"id": 1}), timestamp=nanoseconds)
+    writer.commit((2, {"id": 2}))
+    assert writer.table.table.scan().to_arrow().sort_by("key")["timestamp_ms"].to_pylist() == [nanoseconds, None]
+    assert (writer.table.properties["odradek.misfits"], [one.fields for one in caplog.records]) == ("1", ["'timestamp' (1)"])
 
 
 def test_mode_of_a_table_cannot_change(tmp_path):

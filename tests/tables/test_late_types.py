@@ -18,7 +18,7 @@ def encoded(*values):
     return valued(*(one if one is None or isinstance(one, bytes) else json.dumps(one).encode() for one in values))
 
 
-def committed(folder, *values, registered=None, form=Form.AUTO, topic="orders"):
+def committed(folder, *values, registered=None, form=Form.AUTO, topic="orders", keeps_misfits=False):
     """Commit each value after a restart, and return the table and its rows."""
     for value in values:
         table = opened(folder)
@@ -26,7 +26,9 @@ def committed(folder, *values, registered=None, form=Form.AUTO, topic="orders"):
         offset = positions[0].next_offset if positions else 0
         rows = encoded(value)
         rows = rows.set_column(1, rows.schema.field(1), [[offset]])
-        TopicKeeping(topic, None, None, table, None, registered, form)._append([rows], positions, {0: LogPosition(offset + 1)})
+        keeping = TopicKeeping(topic, None, None, table, None, registered, form)
+        keeping.keeps_misfits = keeps_misfits
+        keeping._append([rows], positions, {0: LogPosition(offset + 1)})
     return table.table, table.table.scan().to_arrow().sort_by("offset")
 
 
@@ -52,7 +54,7 @@ def test_text_among_numbers_turns_only_its_own_field_into_text(tmp_path, caplog)
 
 
 def test_value_that_is_not_json_is_kept_counted_and_logged(tmp_path, caplog):
-    table, rows = committed(tmp_path, {"id": 1}, b"{", b"{")
+    table, rows = committed(tmp_path, {"id": 1}, b"{", b"{", keeps_misfits=True)
     assert (rows["value"].to_pylist(), rows["value_bytes"].to_pylist()) == ([{"id": 1}, None, None], [None, b"{", b"{"])
     assert (table.properties["odradek.misfits"], table.current_snapshot().summary["odradek.misfits"]) == ("2", "1")
     assert [one.fields for one in caplog.records if one.levelname == "WARNING"] == ["'value' (1)"] * 2

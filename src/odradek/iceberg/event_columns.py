@@ -17,7 +17,7 @@ from pyiceberg.table import Table
 from odradek.changes.column_types import connect_name, exact_decimal, logical_type
 from odradek.changes.envelopes import SCHEMAS_CACHED
 from odradek.changes.versions import Versions
-from odradek.tables.copy_audit import REPLACED_INFIX
+from odradek.tables.copy_audit import REPLACED_INFIX, VERSIONS_PROPERTY
 from odradek.tables.json_values import arrow_type
 from odradek.tables.layout import Layout
 from odradek.tables.snapshots import write_version_hint
@@ -30,7 +30,7 @@ from odradek.values.text import COLUMNS, renderer
 REPLACEMENTS_MAX: Final = 8
 _ZONED_TIMESTAMP: Final = "io.debezium.time.ZonedTimestamp"
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
-# No timestamp column holds this, so it is reported as a misfit.
+# No timestamp column holds this, so the column is widened to text.
 _OUT_OF_RANGE_US: Final = 2**63 - 1
 
 
@@ -38,7 +38,7 @@ _OUT_OF_RANGE_US: Final = 2**63 - 1
 def stored_row(row: Type, is_typed: bool, text_columns: frozenset[str] = frozenset()) -> tuple[Type, Convert]:
     """Return the type with which an event's row is stored, and the conversion, which changes the row in place.
 
-    A timestamp with a time zone stays text in `text_columns`, which is how releases up to 0.5 created its column.
+    A timestamp with a time zone stays text in `text_columns`: those that were widened, or that a release up to 0.5 created.
     """
     stored = {one.name: _stored(logical_type(one.type), is_typed) for one in row.fields}
     for field in row.fields:
@@ -95,10 +95,14 @@ def follow_types(table: Table | None, layout: Layout, row: Type, versions: Versi
     is_typed, columns = "value" in layout.typed, {one.name: one.type for one in layout.value}
     field_ids = _field_ids(table)
     stored, _ = stored_row(row, is_typed, text_columns_of(layout.value))
+    committed = Versions("" if table is None else table.properties.get(VERSIONS_PROPERTY, ""))
+    followed, current = (known.latest.by_name if known.latest else {} for known in (committed, versions))
     for field in (column for column in stored.fields if len(versions.labels(column.name)) > 1):
         name, wanted = field.name, column_type(field.type, has_nanos=False) if is_typed else arrow_type(field.type)
         is_exhausted = sum(one.startswith(name + REPLACED_INFIX) for one in columns) >= REPLACEMENTS_MAX
-        if is_exhausted or (name in columns and _is_same_kind(columns[name], wanted)):
+        # A column that has followed this type can have another kind because it was widened since.
+        has_followed = name in followed and followed[name].label == current[name].label
+        if is_exhausted or (name in columns and (has_followed or _is_same_kind(columns[name], wanted))):
             continue
         if table is not None and name in field_ids:
             former = f"{name}{REPLACED_INFIX}{field_ids[name]}"

@@ -21,9 +21,11 @@ from odradek.changes.keys import written_identity
 from odradek.changes.order import PARTITION, TIMESTAMP, supersedes
 from odradek.changes.placeholders import DEFAULT_PLACEHOLDER, Placeholder
 from odradek.changes.reader import Change, ChangeReader
+from odradek.changes.versions import Versions
 from odradek.iceberg.event_columns import stored_row
 from odradek.iceberg.registered_keys import DecodedKey
 from odradek.iceberg.registered_values import CHUNK_RECORDS, ORIGINALS
+from odradek.tables.iceberg_table import with_storable_timestamps
 from odradek.tables.upserts import STORED, UNKNOWN, KeyChange, Upserts, timestamps_ms
 from odradek.values.model import ANY, Type
 
@@ -75,9 +77,23 @@ class KeyedRecords:
             tags[index] = tags[index] and tag_of(self._version_ids[index], own)
         return pa.array(tags, pa.string())
 
+    def outdated_rows(self, versions: Versions) -> dict[str, pa.Array]:
+        """For each column of the source's newest version, mark the records that have it with another type, if there are any."""
+        present = [versions.periods[one].version for one in self.row_types if one in versions.periods]
+        found = {}
+        for name, label, *_ in versions.latest.columns if versions.latest else ():
+            if former := [version.id for version in present if name in version.by_name and version.by_name[name].label != label]:
+                found[name] = pc.is_in(pa.array(self._version_ids, pa.string()), pa.array(former))
+        return found
+
     def _read(self, raw: pa.Table, keys: Iterable[DecodedKey | None], values: Iterable[Part | None]) -> tuple[list[bytes | None], ...]:
         new_keys, key_ids, new_values = [], [], []
-        columns = (keys, values, *(_items(raw[name]) for name in ("key", "value", "partition", "offset")), timestamps_ms(raw))
+        columns = (
+            keys,
+            values,
+            *(_items(raw[name]) for name in ("key", "value", "partition", "offset")),
+            timestamps_ms(with_storable_timestamps(raw)),
+        )
         repairs = _repair_flags(raw)
         for index, (decoded_key, decoded, key, data, partition, offset, time_ms) in enumerate(zip(*columns, strict=False)):
             value = decoded or _json_part(self._json_values, data)

@@ -130,6 +130,7 @@ class Keeper:
         try:
             keeping = await self._keeping(topic, assigned)
             keeping.placeholder = Placeholder(assigned.placeholder)
+            keeping.keeps_misfits = assigned.keeps_misfits
             count = await keeping.catch_up(partitions)
         except OffsetsMoved as moved:
             log.info("another node committed first", extra={"topic": topic, "reason": str(moved)})

@@ -97,7 +97,7 @@ class RegisteredValues:
                     },
                 )
             if row is not None and not self._unwraps_events:
-                return _exact_event_decoder(codec, is_typed=is_typed)
+                return _exact_event_decoder(codec, column, is_typed=is_typed)
             if row is not None and self._is_exact:
                 return _exact_row_decoder(codec, row, text_columns_of(column), is_typed=is_typed)
             if row is not None:
@@ -246,11 +246,12 @@ def _written_decoder(codec: Decoding) -> Callable[[bytes], Typed]:
     return lambda payload: (written, payload if (value := decode(payload)) is None else value)
 
 
-def _exact_event_decoder(codec: Decoding, *, is_typed: bool) -> Convert:
+def _exact_event_decoder(codec: Decoding, column: pa.DataType, *, is_typed: bool) -> Convert:
     """Decode a whole event, with the `stored_row` of each row image."""
     fields = codec.type.fields
+    text_columns = {image.name: text_columns_of(image.type) for image in column} if pa.types.is_struct(column) else {}
     images = {
-        field.name: stored_row(field.type, is_typed)
+        field.name: stored_row(field.type, is_typed, text_columns.get(field.name, frozenset()))
         for field in fields
         if field.name in ("before", "after") and field.type.kind == "struct"
     }

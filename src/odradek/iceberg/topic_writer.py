@@ -29,6 +29,8 @@ from odradek.client.admin.core.offset_plan import ToEarliest
 from odradek.client.consumer.arrow_batches import as_table
 from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader
+from odradek.config.topic.settings import ODRADEK_ICEBERG_KEEP_MISFITS
+from odradek.iceberg.commit_rows import CommitRows
 from odradek.iceberg.completeness import MISSED_PROPERTIES, SOURCE_WARNING_PROPERTY, TableCompleteness
 from odradek.iceberg.event_columns import drop_columns, follow_types
 from odradek.iceberg.keyed_records import KeyedRecords
@@ -37,7 +39,7 @@ from odradek.iceberg.table_history import TableHistory
 from odradek.iceberg.undecoded_values import has_schema_ids
 from odradek.iceberg.wider_columns import WiderColumns
 from odradek.tables.copy_audit import EXACT_PROPERTY, TAG, VERSIONS_PROPERTY, WARNING_PROPERTY, CopyAudit
-from odradek.tables.iceberg_table import DECODES_KEYS_PROPERTY, IcebergTable, TableOwner, with_storable_timestamps
+from odradek.tables.iceberg_table import CHECKS_MISFITS_PROPERTY, DECODES_KEYS_PROPERTY, IcebergTable, TableOwner
 from odradek.tables.layout import Form, Layout, misfits_text
 from odradek.tables.log_position import LogPosition
 from odradek.tables.maintenance import Maintenance
@@ -93,6 +95,7 @@ class TopicKeeping:
         `report` gets a heartbeat after each step, and the counts of each commit (see `odradek.broker.tables.progress`).
         """
         self.placeholder = DEFAULT_PLACEHOLDER
+        self.keeps_misfits = False
         self._topic = topic
         self._registered = values
         self._logged: set[Difference] = set()
@@ -106,6 +109,7 @@ class TopicKeeping:
         self._maintenance = Maintenance()
         self._wider_columns = WiderColumns(table, lambda: report({}))
         self._has_one_partition = False
+        table.defaults[CHECKS_MISFITS_PROPERTY] = "true"
         if table.is_keyed:
             table.defaults[DECODES_KEYS_PROPERTY] = str(values is not None).lower()
         if table.is_keyed or values is not None:
@@ -224,8 +228,7 @@ class TopicKeeping:
         return gathered.records_count
 
     def _append(self, tables: Sequence[pa.Table], expected: Mapping[int, LogPosition], positions: Mapping[int, LogPosition]) -> None:
-        raw = with_storable_timestamps(pa.concat_tables(tables))
-        misfits = +Counter(timestamp=raw["timestamp"].null_count - sum(one["timestamp"].null_count for one in tables))
+        raw = pa.concat_tables(tables)
         keyed = self._keyed(raw) if self._table.is_keyed else None
         if keyed is not None:
             raw = keyed.records
@@ -236,7 +239,7 @@ class TopicKeeping:
         layout = self._layout(tables) if keyed is None else self._followed(self._layout(tables), keyed)
         if self._values is None and (layout.typed or self._form is Form.SCHEMA):
             raise OdradekError("column types from schemas need a registry: set odradek.iceberg.registry")
-        rows = self._arranged(layout, raw, misfits, self._retyped_columns(layout, keyed))
+        rows, misfits = self._rows(layout, raw, keyed)
         if self._values is None:
             self._warn_of_undecoded(raw, layout)
         self._report({})
@@ -252,30 +255,27 @@ class TopicKeeping:
                 extra={
                     "topic": self._topic,
                     "fields": misfits_text(misfits),
-                    "help": "value_bytes or key_bytes has the originals",
+                    "help": "value_bytes, key_bytes or timestamp_ms has the originals",
                 },
             )
         self._report({"topic": self._topic, "misfits": misfits.total(), "unapplied": self._warn_of_unapplied(keyed) if keyed else 0})
 
-    def _arranged(self, layout: Layout, raw: pa.Table, misfits: Counter[str], kept: Collection[str]) -> pa.Table:
-        """Widen the columns that need it, except the `kept` ones."""
-        values, found = self._values, Counter[str]()
-        arrange = layout.arranged if values is None else partial(values.arranged, self._topic, layout)
-        rows = arrange(raw, may_grow=True, misfits=found)
-        if found:
-            grown = Layout.of_schema(rows.schema)
-            unfit = grown.misfit_values(rows) if values is None else values.misfit_values(self._topic, grown, raw, rows)
-            if (wider := self._wider_columns.widened(grown, grown.widened(unfit, found), kept)) != grown:
-                return self._arranged(wider, raw, misfits, kept)
-        misfits += found
-        return rows
-
-    def _retyped_columns(self, layout: Layout, keyed: KeyedRecords | None) -> list[str]:
-        """The columns of change events that follow a new type of their source table. Only its earlier rows can have other values."""
-        if keyed is None or keyed.upserts.audit is None or not pa.types.is_struct(layout.value):
-            return []
-        versions = keyed.upserts.audit.versions(self._table.table)
-        return [field.name for field in layout.value if len(versions.labels(field.name)) > 1]
+    def _rows(self, layout: Layout, raw: pa.Table, keyed: KeyedRecords | None) -> tuple[pa.Table, Counter[str]]:
+        """Return the rows and their misfits. Raises OdradekError if the user has not accepted misfits."""
+        outdated = {}
+        if keyed is not None and keyed.upserts.audit is not None and pa.types.is_struct(layout.value):
+            outdated = keyed.outdated_rows(keyed.upserts.audit.versions(self._table.table))
+        converter = CommitRows(self._topic, self._values, self._wider_columns)
+        rows, final_layout, misfits = converter.arranged(layout, raw, outdated)
+        if misfits and not self.keeps_misfits and CHECKS_MISFITS_PROPERTY in self._properties:
+            needs_registry = self._values is None and has_schema_ids(raw)
+            raise OdradekError(
+                f"{converter.describe_misfits(final_layout, raw)}. "
+                + ("If the records have schemas, set odradek.iceberg.registry on every broker. " if needs_registry else "")
+                + "To continue with null there, and the original in value_bytes, key_bytes or timestamp_ms, run: "
+                f"odradek topic alter {self._topic} --set {ODRADEK_ICEBERG_KEEP_MISFITS.name}=true"
+            )
+        return rows, misfits
 
     def _warn_of_undecoded(self, raw: pa.Table, layout: Layout) -> None:
         """Call this before the commit, so that no table has such values without the warning. In a struct column, they are misfits."""

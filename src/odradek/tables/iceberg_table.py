@@ -52,6 +52,8 @@ KEYED_TOPIC_ID_PROPERTY: Final = "odradek.keyed-topic-id"
 DECODES_KEYS_PROPERTY: Final = "odradek.decodes-keys"
 # The number of keys, values and fields that did not fit their columns: in the table, and in a snapshot's summary for that commit.
 MISFITS_PROPERTY: Final = "odradek.misfits"
+# The writer stalls at a misfit unless the topic accepts misfits. Tables of release 0.7 and earlier lack it, and accept them.
+CHECKS_MISFITS_PROPERTY: Final = "odradek.checks-misfits"
 # Writers of other partitions commit concurrently, and each eventually succeeds.
 ATTEMPTS_MAX: Final = 20
 # The end of the year 9999. A producer can set any timestamp, but Iceberg libraries fail on later ones.

@@ -20,7 +20,7 @@ from odradek.tables.column_names import without_clashes
 from odradek.tables.json_values import grown_type, json_objects, struct_column, struct_type
 from odradek.tables.record_columns import RAW_SCHEMA
 from odradek.tables.text_columns import with_text_types
-from odradek.tables.wider_types import wider_struct, with_text_numbers
+from odradek.tables.wider_types import wider_struct, with_text_scalars
 from odradek.values.decimal_header import DECIMALS_HEADER, parse_headers
 from odradek.values.inference import integer_format
 
@@ -158,7 +158,7 @@ class Layout:
     def widened(self, misfits: Sequence[bytes], misfit_paths: Collection[str], *, adds_fields: bool = False) -> Self:
         """Return this layout with the types that its `misfit_values` need. The types of schemas follow `misfit_paths` instead."""
         if "value" in self.typed and pa.types.is_struct(self.value):
-            return replace(self, value=with_text_numbers(self.value, misfit_paths))
+            return replace(self, value=with_text_scalars(self.value, misfit_paths))
         if not misfits:
             return self
         objects = list(json_objects(misfits))

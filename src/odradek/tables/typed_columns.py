@@ -20,9 +20,9 @@ from odradek.tables.json_limits import BIG_DIGITS, DEPTH_MAX
 from odradek.tables.text_columns import TIME_COLUMNS
 from odradek.values import typed_text
 from odradek.values.conversion import Convert, branch_value, chained, nullable
-from odradek.values.model import ANY, INT64, PER_SECOND, Expansion, Field, Kind, Type, TypeTooLarge
+from odradek.values.model import ANY, INT64, PER_SECOND, TIME_KINDS, Expansion, Field, Kind, Type, TypeTooLarge
 from odradek.values.scalars import unscaled
-from odradek.values.text import COLUMNS, renderer
+from odradek.values.text import COLUMNS, any_time_renderer, renderer
 from odradek.values.typed_text import is_number_or_text, marked_type
 
 # The limit of Iceberg and of most engines. Connect declares 64 digits for any decimal, so a larger precision rarely means larger values.
@@ -203,7 +203,7 @@ def _within(low: int, high: int) -> Convert:
 
 
 def _text(type_: Type) -> Convert:
-    render = renderer(type_, COLUMNS)
+    render = any_time_renderer(type_) if type_.kind in TIME_KINDS else renderer(type_, COLUMNS)
 
     def text(value: Any) -> bytes:
         data = render(value)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from datetime import date, time
 from decimal import Decimal
 
 import pyarrow as pa
@@ -13,7 +14,7 @@ class NumberChanges(Exception):
 
 
 def widened_array(array: pa.Array, target: pa.DataType) -> pa.Array:
-    """Raises NumberChanges. As text, a value is its JSON."""
+    """Raises NumberChanges. As text, a time is in ISO 8601, and any other value is its JSON."""
     if array.type == target:
         return array
     if pa.types.is_string(target) and not pa.types.is_large_string(array.type):
@@ -41,6 +42,8 @@ def _widened_items(array: pa.Array, target: pa.DataType) -> pa.Array:
 
 def _json(value: object) -> str:
     """A struct does not show whether a null member was absent, so the text omits it."""
+    if isinstance(value, date | time):
+        return value.isoformat()
     if isinstance(value, Decimal):
         digits = f"{value:f}"
         return digits.rstrip("0").removesuffix(".") if "." in digits else digits

@@ -27,15 +27,16 @@ def wider_struct(column: pa.DataType, objects: Sequence[dict[str, Any]]) -> pa.D
     return pa.struct([field.with_type(_wider(field.type, [members.get(field.name) for members in objects])) for field in column])
 
 
-def with_text_numbers(column: pa.DataType, misfit_paths: Collection[str], path: str = "value") -> pa.DataType:
-    """For a column with the types of a schema: replace each number type that has a misfit with text."""
+def with_text_scalars(column: pa.DataType, misfit_paths: Collection[str], path: str = "value") -> pa.DataType:
+    """For a column with the types of a schema: replace each number, time or boolean that has a misfit with text."""
     if pa.types.is_struct(column):
-        return pa.struct([field.with_type(with_text_numbers(field.type, misfit_paths, f"{path}.{field.name}")) for field in column])
+        return pa.struct([field.with_type(with_text_scalars(field.type, misfit_paths, f"{path}.{field.name}")) for field in column])
     if pa.types.is_map(column):
-        return pa.map_(column.key_type, with_text_numbers(column.item_type, misfit_paths, path))
+        return pa.map_(column.key_type, with_text_scalars(column.item_type, misfit_paths, path))
     if pa.types.is_list(column):
-        return pa.list_(with_text_numbers(column.value_type, misfit_paths, path))
-    return pa.string() if _is_number(column) and path in misfit_paths else column
+        return pa.list_(with_text_scalars(column.value_type, misfit_paths, path))
+    is_scalar = _is_number(column) or pa.types.is_temporal(column) or pa.types.is_boolean(column)
+    return pa.string() if is_scalar and path in misfit_paths else column
 
 
 def _is_number(column: pa.DataType) -> bool:

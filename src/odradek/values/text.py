@@ -13,8 +13,12 @@ from typing import Any, Final, NamedTuple
 
 from odradek.base.java.numbers import shortest_float32
 from odradek.values.conversion import Convert, branch_value, conversion, nullable
-from odradek.values.model import Type
+from odradek.values.model import PER_SECOND, Type
 from odradek.values.scalars import to_python, uuid_text
+
+# The Gregorian calendar repeats after 400 years.
+_CYCLE_YEARS: Final = 400
+_CYCLE_DAYS: Final = 146_097
 
 
 class Style(NamedTuple):
@@ -63,6 +67,33 @@ def plain(data: Any, style: Style = DISPLAY) -> Any:
         case date() | time():
             return data.isoformat()
     return str(data)
+
+
+def any_time_renderer(type_: Type) -> Callable[[int], str]:
+    """Render a date, time or timestamp in ISO 8601 with all its digits. The year is unlimited, and so are the hours of a time."""
+    convert, per_second = to_python(type_), PER_SECOND[type_.unit]
+    assert convert is not None, "the type is a time"
+    per_day = 1 if type_.kind == "date" else 86_400 * per_second
+
+    def iso(count: int) -> str:
+        nanoseconds = count % 1_000 if type_.unit == "ns" and type_.kind != "date" else 0
+        if not nanoseconds:
+            return str(convert(count).isoformat())
+        digits, plus, offset = convert(count).isoformat(timespec="microseconds").partition("+")
+        return f"{digits}{nanoseconds:03}{plus}{offset}"
+
+    def render_time(count: int) -> str:
+        days, rest = divmod(abs(count), per_day)
+        hours, _, minutes = iso(rest).partition(":")
+        return f"{'-' if count < 0 else ''}{24 * days + int(hours):02}:{minutes}"
+
+    def render_dated(count: int) -> str:
+        cycles, rest = divmod(count, _CYCLE_DAYS * per_day)
+        cycle_year, _, month = iso(rest).partition("-")
+        year = int(cycle_year) + _CYCLE_YEARS * cycles
+        return f"{year:04}-{month}" if 0 <= year <= 9999 else f"{year:+05}-{month}"
+
+    return render_time if type_.kind == "time" else render_dated
 
 
 def renderer(root: Type, style: Style) -> Convert:

@@ -39,7 +39,9 @@ def image_of(enabled_by_topic: dict[str, str], *, leaders: tuple[int, ...]) -> M
 def test_node_keeps_the_partitions_that_it_leads_of_enabled_topics() -> None:
     image = image_of({"orders": "true", "users": "false"}, leaders=(1, 2, 1))
 
-    assert tables_to_keep(image, 1, image.topics.by_name) == {"orders": ([0, 2], False, "__debezium_unavailable_value", "orders", ())}
+    assert tables_to_keep(image, 1, image.topics.by_name) == {
+        "orders": ([0, 2], False, "__debezium_unavailable_value", "orders", (), False)
+    }
     assert tables_to_keep(image, 3, image.topics.by_name) == {}
 
 

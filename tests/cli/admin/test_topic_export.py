@@ -10,6 +10,7 @@ from decimal import Decimal
 from pathlib import Path
 
 import pytest
+from pyarrow import parquet
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.install_hint import install_command
@@ -61,8 +62,12 @@ def test_duckdb_queries_the_fields_of_an_exported_topic(shell: Shell, work: Clus
     write(work, topic, 1, *[b'{"customer": "ada", "amount": 1}'] * 10, b"no json", compression=Codec.ZSTD)
     file = tmp_path / "orders.parquet"
 
-    exported = shell("topic", "export", topic, "--to", str(file), "-o", "json")
+    rejected = shell("topic", "export", topic, "--to", str(file))
+    exported = shell("topic", "export", topic, "--to", str(file), "-o", "json", "--keep-misfits")
 
+    assert rejected.code == ExitCode.REFUSED
+    assert "the value of the record at partition 1, offset 10 does not have the format" in rejected.err
+    assert "add --keep-misfits" in rejected.err
     assert exported.code == ExitCode.DONE
     assert exported.rows == [
         {"topic": topic, "partitions": 2, "records": 13, "files": 1, "size_bytes": file.stat().st_size, "to": str(file)}
@@ -78,6 +83,28 @@ def test_duckdb_queries_the_fields_of_an_exported_topic(shell: Shell, work: Clus
     ]
     assert duckdb.sql(f"select epoch_ms(timestamp), headers from '{file}' limit 1 offset 1").fetchall() == [
         (MOMENT_MS + 1, [{"key": "n", "value": b"1"}])
+    ]
+
+
+def test_export_keeps_clashing_names_late_times_and_retyped_fields(
+    node: NodeInProcess, shell: Shell, work: ClusterWork, topic: str, tmp_path: Path
+) -> None:
+    def schema(paid_type: object) -> dict[str, object]:
+        types = {"id": "int", "ID": "int", "day": {"type": "int", "logicalType": "date"}, "paid": paid_type}
+        return {"type": "record", "name": "Row", "fields": [{"name": name, "type": kind} for name, kind in types.items()]}
+
+    file = tmp_path / "orders.parquet"
+    with RegistryServer(f"127.0.0.1:{node.port}") as server, RegistryClient(server.url) as registry:
+        first = AvroSerde(registry, schema("boolean")).serialize("first", {"id": 1, "ID": 2, "day": 0, "paid": True})
+        second = AvroSerde(registry, schema("int")).serialize("second", {"id": 3, "ID": 4, "day": 2_932_897, "paid": 7})
+        write(work, topic, 0, first, second)
+
+        exported = shell("topic", "export", topic, "--to", str(file), "--values", "schema", "--registry", server.url)
+
+    assert exported.code == ExitCode.DONE, exported.err
+    assert parquet.read_table(file)["value"].to_pylist() == [
+        {"id": 1, "ID": 2, "day": "1970-01-01", "paid": "true"},
+        {"id": 3, "ID": 4, "day": "+10000-01-01", "paid": "7"},
     ]
 
 
@@ -249,7 +276,9 @@ def test_fields_of_values_with_a_schema_become_columns(
         ]
         write(work, topic, 0, *[one for one in encoded if one is not None], b"\0not one", b"none")
 
-        exported = shell("topic", "export", topic, "--to", str(tmp_path / "all.parquet"), "--values", "json", "--registry", server.url)
+        exported = shell(
+            "topic", "export", topic, "--to", str(tmp_path / "all.parquet"), "--values", "json", "--registry", server.url, "--keep-misfits"
+        )
 
     assert exported.code == ExitCode.DONE, exported.err
     assert duckdb.sql(f"select value.customer, value.value, value_bytes from '{tmp_path / 'all.parquet'}'").fetchall() == [

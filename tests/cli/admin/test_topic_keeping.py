@@ -50,7 +50,9 @@ def test_fields_of_registered_schemas_become_columns_and_new_ones_are_added(node
             async with connected(parse_addresses(address), ClientIdentity("tests", "1"), timeout_s=30) as admin:
                 table = IcebergTable(properties, "kafka", TOPIC, "its id")
                 reader = PartitionReader(admin.requester, 30)
-                await TopicKeeping(TOPIC, admin, reader, table, pool, RegisteredValues(registry)).catch_up([TopicPartition(TOPIC, 0)])
+                keeping = TopicKeeping(TOPIC, admin, reader, table, pool, RegisteredValues(registry))
+                keeping.keeps_misfits = True
+                await keeping.catch_up([TopicPartition(TOPIC, 0)])
 
         for fields in (("amount",), ("amount", "tax")):
             value = AvroSerde(registry, schema(*fields)).serialize(TOPIC, dict.fromkeys(fields, 7))

@@ -191,6 +191,9 @@ class EvolvedCase:
             (self.message, _, self.draw), self.schema = source.message(0), source.files
             self.classes = [_compiled("\n".join(one), self.message, folder) for one in source.files]
         self.changes_types = source.changes_types
+        if self.message and self.changes_types:
+            # The registry takes a field with a new name and a new type for a reused number.
+            client.set_compatibility(f"{self.topic}-value", "NONE")
 
     def write(self):
         version, in_header = len(self.records), self.rng.random() < 0.3

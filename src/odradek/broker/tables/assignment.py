@@ -5,7 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from odradek.config.topic.settings import ODRADEK_ICEBERG_ENABLE, ODRADEK_ICEBERG_MODE, ODRADEK_ICEBERG_PLACEHOLDER, ODRADEK_ICEBERG_TABLE
+from odradek.config.topic.settings import (
+    ODRADEK_ICEBERG_ENABLE,
+    ODRADEK_ICEBERG_KEEP_MISFITS,
+    ODRADEK_ICEBERG_MODE,
+    ODRADEK_ICEBERG_PLACEHOLDER,
+    ODRADEK_ICEBERG_TABLE,
+)
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.restore_generation import generation_of
@@ -36,6 +42,7 @@ class AssignedTable(NamedTuple):
     name: str
     # The fields of a `ClusterHistory`.
     history: Sequence[Any] = ()
+    keeps_misfits: bool = False
 
 
 TablesByTopic = Mapping[str, AssignedTable]
@@ -85,5 +92,7 @@ def tables_to_keep(image: MetadataImage, node_id: int, names: Iterable[str]) -> 
             placeholder = image.configs.of_topic(name).get(ODRADEK_ICEBERG_PLACEHOLDER.name, ODRADEK_ICEBERG_PLACEHOLDER.default)
             is_keyed = mode is not None and ODRADEK_ICEBERG_MODE.parse(mode) == "keyed"
             table_name = image.configs.of_topic(name).get(ODRADEK_ICEBERG_TABLE.name, "").strip()
-            found[name] = AssignedTable(led, is_keyed, placeholder, table_name or name)
+            misfits = image.configs.of_topic(name).get(ODRADEK_ICEBERG_KEEP_MISFITS.name)
+            keeps_misfits = misfits is not None and ODRADEK_ICEBERG_KEEP_MISFITS.parse(misfits)
+            found[name] = AssignedTable(led, is_keyed, placeholder, table_name or name, keeps_misfits=keeps_misfits)
     return found

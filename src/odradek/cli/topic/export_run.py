@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, aclosing
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final, final
+from typing import Final, NoReturn, final
 
 import pyarrow as pa
 
@@ -38,6 +38,7 @@ from odradek.client.errors import ClientError
 from odradek.iceberg.registered_values import RegisteredValues
 from odradek.tables.destination import Destination, UnknownDestination, destination
 from odradek.tables.layout import Form, Layout, NoObjects, misfit_count, misfits_text
+from odradek.tables.misfit_records import describe_misfits
 from odradek.tables.topic_files import ExistingFiles, ForeignFiles, TopicFiles
 from odradek.toolkit.selection.offset_finder import OffsetFinder
 from odradek.toolkit.selection.position import END, Position, time_window
@@ -152,7 +153,7 @@ async def _exported(
         while True:
             figures, plan = _Figures(sum(map(len, ranges.values()))), ReadingPlan(ranges)
             files = TopicFiles(target, options.topic, layout.schema, history.at)
-            writer = _Writer(files, options.topic, layout, figures, values, is_resumed=is_resumed)
+            writer = _Writer(files, options.topic, layout, figures, values, is_resumed=is_resumed, keeps_misfits=options.keep_misfits)
             await _written(reader, plan, writer, window, history)
             if writer.layout == layout:
                 break
@@ -258,7 +259,15 @@ class _Writer:
     """
 
     def __init__(
-        self, files: TopicFiles, topic: str, layout: Layout, figures: _Figures, values: RegisteredValues | None, *, is_resumed: bool
+        self,
+        files: TopicFiles,
+        topic: str,
+        layout: Layout,
+        figures: _Figures,
+        values: RegisteredValues | None,
+        *,
+        is_resumed: bool,
+        keeps_misfits: bool,
     ) -> None:
         self.figures = figures
         self.files = files
@@ -266,14 +275,15 @@ class _Writer:
         self.layout = self._written_layout = layout
         self._values = values
         self._is_resumed = is_resumed
+        self._keeps_misfits = keeps_misfits
 
     def write(self, read: ReadBatches, window: range | None) -> None:
         raw = as_table(read, window)
-        paths = self.figures.misfit_paths
-        arrange = self.layout.arranged if self._values is None else partial(self._values.arranged, self._topic, self.layout)
-        table = arrange(raw, misfits=paths)
-        self._widen(raw, table)
-        self.figures.misfit_paths = Counter(dict(paths.most_common(MISFIT_PATHS_MAX)))
+        table, paths = self._arranged(raw)
+        self._widen(raw, table, paths)
+        if paths and self.layout == self._written_layout and not self._keeps_misfits:
+            self._reject(raw)
+        self.figures.misfit_paths = Counter(dict((self.figures.misfit_paths + paths).most_common(MISFIT_PATHS_MAX)))
         next_offset = min(read.fetched.next_offset, read.wanted.until)
         if self.layout == self._written_layout:
             self.files.write(read.partition.partition, read.wanted.first, next_offset, table, read.fetched.batches)
@@ -282,10 +292,23 @@ class _Writer:
         self.figures.bytes_read += len(read.fetched.batches)
         self.figures.offsets_done += next_offset - read.wanted.first
 
-    def _widen(self, raw: pa.Table, arranged: pa.Table) -> None:
+    def _arranged(self, raw: pa.Table) -> tuple[pa.Table, Counter[str]]:
+        paths = Counter[str]()
+        arrange = self.layout.arranged if self._values is None else partial(self._values.arranged, self._topic, self.layout)
+        return arrange(raw, misfits=paths), paths
+
+    def _reject(self, raw: pa.Table) -> NoReturn:
+        # The remedy repeats the command, which needs the destination as it was.
+        self.files.discard()
+        raise CommandFailed(
+            describe_misfits(raw, lambda part: self._arranged(part)[1]),
+            help_line="add --keep-misfits to export such records with null there, and the original in value_bytes or key_bytes",
+        )
+
+    def _widen(self, raw: pa.Table, arranged: pa.Table, misfit_paths: Counter[str]) -> None:
         layout, values = self.layout, self._values
         misfits = layout.misfit_values(arranged) if values is None else values.misfit_values(self._topic, layout, raw, arranged)
-        self.layout = layout.widened(misfits, self.figures.misfit_paths, adds_fields=True)
+        self.layout = layout.widened(misfits, misfit_paths, adds_fields=True)
         if self.layout == layout:
             return
         if self._is_resumed:

@@ -143,6 +143,13 @@ ODRADEK_ICEBERG_ENABLE = boolean(
     internal=True,
 )
 
+ODRADEK_ICEBERG_KEEP_MISFITS = boolean(
+    "odradek.iceberg.keep.misfits",
+    False,
+    "Whether the Iceberg table stores a record that no column can hold with null and its original bytes. Otherwise the table stalls.",
+    internal=True,
+)
+
 ODRADEK_ICEBERG_MODE = string(
     "odradek.iceberg.mode",
     "append",
