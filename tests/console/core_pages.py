@@ -4,10 +4,12 @@ import csv
 import json
 import re
 
+import pytest
 from playwright.sync_api import expect
 
 from odradek.client import NewTopic, TopicPartition
 from odradek.client.blocking import Admin, Consumer, Producer
+from odradek.client.errors import DeliveryFailed
 from tests.console.harness import HOSTILE, check_command, click, done, fill
 from tests.support.polling import wait_until
 
@@ -183,7 +185,7 @@ def group_shows_members_and_lag_and_is_reset_after_a_preview(page, bootstrap):
 
 def open_transaction_is_listed_and_aborted(page, bootstrap):
     write(bootstrap, "pending", ["committed"])
-    with Producer(bootstrap, {"transactional.id": "stuck"}) as producer:
+    with pytest.raises(DeliveryFailed, match="open transaction"), Producer(bootstrap, {"transactional.id": "stuck"}) as producer:
         producer.begin_transaction()
         producer.send("pending", "uncommitted").result()
         page.goto("topic/pending/records")
