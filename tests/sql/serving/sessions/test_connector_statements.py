@@ -23,6 +23,16 @@ def check_dropping_a_view_names_its_sink(sql, directory):
     assert sql.execute("DROP STREAM sales DELETE TOPIC").warnings == []
 
 
+def check_quotes_keep_the_case_in_the_standard_dialect(sql, create):
+    sql.execute("SET 'ksql.dialect' = 'standard'")
+    assert sql.execute(create.replace("EXISTS lines", 'EXISTS "lines"')).message == "Created connector lines"
+    eventually(lambda: [row[0] for row in sql.execute("SHOW SOURCE CONNECTORS")], ["lines"])
+    assert sql.execute('DESCRIBE CONNECTOR "lines"').fetchall()[0][0] == "connector"
+    with pytest.raises(SqlError, match="Connector LINES not found"):
+        sql.execute("DROP CONNECTOR lines")
+    assert sql.execute('DROP CONNECTOR "lines"').message == "Dropped connector lines"
+
+
 def test_a_connector_is_created_listed_described_and_dropped(broker, service, tmp_path, monkeypatch):
     monkeypatch.setattr(sink_warnings, "_LOOKUP_S_MAX", 60)
     (tmp_path / "lines.txt").write_text("one\n")
@@ -45,5 +55,6 @@ def test_a_connector_is_created_listed_described_and_dropped(broker, service, tm
                 with pytest.raises(SqlError, match="Failed to drop connector"):
                     sql.execute("DROP CONNECTOR lines")
                 check_dropping_a_view_names_its_sink(sql, tmp_path)
+                check_quotes_keep_the_case_in_the_standard_dialect(sql, create)
         finally:
             worker.kill()

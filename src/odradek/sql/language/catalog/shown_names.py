@@ -18,6 +18,7 @@ from odradek.sql.language.syntax.expressions import FunctionCall, Node
 from odradek.sql.language.syntax.parameters import nodes_of
 from odradek.sql.language.syntax.queries import AnalyticCall
 from odradek.sql.language.syntax.sql_names import sql_relation
+from odradek.sql.language.syntax.statements import CreateConnector, Describe, DropConnector
 from odradek.sql.language.types.sql_types import StructType, nested_types, unfolded
 
 _PART: Final = re.compile(
@@ -74,7 +75,7 @@ class ShownNames:
 
     @cached_property
     def _in_statement(self) -> set[str]:
-        nodes = (node for statement in self._statements for node in nodes_of(statement))
+        nodes = (node for statement in self._statements if not _names_a_connector(statement) for node in nodes_of(statement))
         values = [getattr(node, name, None) for node in nodes if not isinstance(node, FunctionCall | AnalyticCall) for name in _NAME_FIELDS]
         return {item for value in values for item in (value if type(value) is tuple else (value,)) if isinstance(item, str)}
 
@@ -95,6 +96,11 @@ class ShownNames:
 
     def _is_written(self, word: str) -> bool:
         return word in self._written and re.search(rf"(?<![\w'`]){re.escape(word)}\b", self._written) is not None
+
+
+def _names_a_connector(statement: Node) -> bool:
+    """Connect's names are case-sensitive, so they are shown as they are."""
+    return isinstance(statement, CreateConnector | DropConnector) or (isinstance(statement, Describe) and statement.what == "CONNECTOR")
 
 
 def _with_inputs(name: str, catalog: Catalog) -> list[Source]:

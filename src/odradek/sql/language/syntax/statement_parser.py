@@ -275,10 +275,14 @@ class StatementParser:
         cursor = self._cursor
         kind = cast("typing.Literal['SOURCE', 'SINK']", cursor.one_of("SOURCE", "SINK"))
         cursor.expect("CONNECTOR")
-        if_not_exists, name = cursor.accept("IF", "NOT", "EXISTS"), cursor.name()
+        if_not_exists, name = cursor.accept("IF", "NOT", "EXISTS"), self._connector_name()
         if not cursor.at("WITH", "("):
             raise cursor.expecting("WITH (")
         return ast.CreateConnector(kind, name, self._properties(keep_quoted_case=True), if_not_exists)
+
+    def _connector_name(self) -> str:
+        """Connect's names are case-sensitive, so quotes keep the case in both dialects."""
+        return self._cursor.name(keep_case=self._cursor.peek().kind == "quoted")
 
     def _insert(self) -> Statement:
         cursor = self._cursor
@@ -315,7 +319,7 @@ class StatementParser:
             cursor.accept("CONCURRENTLY")
         if_exists = cursor.accept("IF", "EXISTS")
         if what == "CONNECTOR":
-            return ast.DropConnector(cursor.name(), if_exists)
+            return ast.DropConnector(self._connector_name(), if_exists)
         if what == "TYPE":
             return ast.DropType(cursor.name(), if_exists)
         name = cursor.name() if what == "INDEX" else self._source_name()
@@ -420,7 +424,8 @@ class StatementParser:
     def _describe(self) -> Statement:
         cursor = self._cursor
         if cursor.peek().key in ("FUNCTION", "CONNECTOR") and cursor.at_name(1) and cursor.peek(1).key != "EXTENDED":
-            return ast.Describe(cursor.take().key, cursor.name())
+            what = cursor.take().key
+            return ast.Describe(what, self._connector_name() if what == "CONNECTOR" else cursor.name())
         if cursor.at("SOURCE") and cursor.at_name(1) and cursor.peek(1).key != "EXTENDED":
             cursor.take()
             return ast.Describe("DATABASE", cursor.name().upper(), cursor.accept("EXTENDED"))
