@@ -10,7 +10,7 @@ import pytest
 
 from odradek.cli.streams.rebuild_steps import Rebuild
 from odradek.client import partition_of_key
-from odradek.streams import minutes, tumbling
+from odradek.streams import minutes, seconds, tumbling
 from odradek.streams.assignment.topology_change import IncompatibleTopology
 from odradek.streams.query import LocalStore
 from odradek.streams.runtime.clients import Clients, Environment
@@ -148,6 +148,76 @@ async def test_join_that_has_passed_a_misplaced_row_stops_and_a_rebuild_corrects
         await rebuild.delete_state(await rebuild.plan(), lambda: None)
     async with instance:
         assert Counter(await kafka.values(2 * len(KEYS))) == {"tea old": len(KEYS), "tea new": len(KEYS)}
+
+
+MOVED_KEYS = [key for key in KEYS if PARTITIONERS["crc32"](key, None) != PARTITIONERS["murmur2"](key, None)]
+
+
+@pytest.mark.parametrize("is_realigned_first", [False, True])
+@pytest.mark.parametrize("options", [{}, {"preload": True}], ids=["in-order", "preloaded"])
+@in_loop
+async def test_late_row_of_another_partition_does_not_replace_a_newer_one(kafka, is_realigned_first, options):
+    await kafka.create(COUNT, prices_topic := f"prices.{kafka.name}")
+    updated, deleted, older, added = MOVED_KEYS[:4]
+    rows = [(updated, "new", START_MS + 20), (deleted, None, START_MS + 20), (older, "old", START_MS + 5)]
+    await write(kafka, prices_topic, "murmur2", rows)
+    if is_realigned_first:
+        await write(kafka, prices_topic, "crc32", [(older, "oldest", START_MS)])
+    await write(kafka, kafka.source, "murmur2", [("other", "first", START_MS + 30)])
+    async with pricing(kafka, {"watermark.idle.partition.ms": 0}, **options).start():
+        await kafka.read(1)
+    await write(kafka, prices_topic, "crc32", [(key, "late", START_MS + 10) for key in MOVED_KEYS[:4]])
+    await write(kafka, kafka.source, "murmur2", [(key, key, START_MS + 40) for key in MOVED_KEYS[:4]])
+
+    async with pricing(kafka, {"watermark.idle.partition.ms": 0}, **options).start():
+        assert set(await kafka.values(5)) == {"first None", f"{updated} new", f"{deleted} None", f"{older} late", f"{added} late"}
+
+
+@pytest.mark.parametrize("late_side", ["prices", "orders"])
+@pytest.mark.parametrize("is_first", [True, False], ids=["first", "after-a-harmless-one"])
+@in_loop
+async def test_join_stops_if_it_has_passed_any_misplaced_record_of_a_key_by_a_millisecond(kafka, late_side, is_first):
+    await kafka.create(COUNT, prices_topic := f"prices.{kafka.name}")
+    await write(kafka, prices_topic, "murmur2", once_each("old", 0) + once_each("new", 20))
+    await write(kafka, kafka.source, "murmur2", once_each("tea", 10))
+    async with pricing(kafka).start():
+        await kafka.read(len(KEYS))
+    topic, time_ms = (prices_topic, 9) if late_side == "prices" else (kafka.source, 19)
+    harmless = [] if is_first else [(MOVED_KEYS[0], "x", START_MS + 60_000)]
+    await write(kafka, topic, "crc32", [*harmless, (MOVED_KEYS[0], "x", START_MS + time_ms)])
+
+    with pytest.raises(IncompatibleTopology, match=r"results of later records without it.*streams rebuild"):
+        async with pricing(kafka).start() as instance:
+            await instance.wait_until_running()
+
+
+@pytest.mark.parametrize("grace_s", [1, 3])
+@in_loop
+async def test_join_of_streams_takes_a_misplaced_record_only_within_its_grace_period(kafka, grace_s):
+    await kafka.create(COUNT, other := f"other.{kafka.name}")
+    for topic in (kafka.source, other):
+        await write(kafka, topic, "murmur2", once_each("early", 0) + once_each("late", 2_000))
+
+    def application():
+        app = kafka.app(DEFAULTS | {"watermark.idle.partition.ms": 3_000})
+        left, right = (app.stream(topic, value=str) for topic in (kafka.source, other))
+        left.join(right, lambda first, second: f"{first} {second}", within=10, grace=seconds(grace_s)).to(kafka.sink, value=str)
+        return app
+
+    async def run():
+        async with application().start() as instance:
+            await instance.wait_until_running()
+            return await kafka.values(2 * len(KEYS) + 1)
+
+    async with application().start():
+        await kafka.read(2 * len(KEYS))
+    await write(kafka, other, "crc32", [(MOVED_KEYS[0], "misplaced", START_MS + 1)])
+
+    if grace_s == 3:
+        assert (await run())[-1] == "early misplaced"
+    else:
+        with pytest.raises(IncompatibleTopology, match="streams rebuild"):
+            await run()
 
 
 @in_loop

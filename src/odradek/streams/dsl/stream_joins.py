@@ -325,6 +325,7 @@ class StreamJoins(StreamHandle[K, V]):
         retention: dict[str, Any] = {
             "retention_ms": before_ms + after_ms + grace_ms,
             "extra_retention_ms": max(1 - min(before_ms, after_ms), 0),
+            "grace_ms": grace_ms,
         }
         for side, window_name, default_name, suffix in zip((left, right), window_names, generated, suffixes, strict=True):
             store_name = f"{default_name if options.name is None else options.name + suffix}-store"

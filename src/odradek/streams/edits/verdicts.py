@@ -18,6 +18,7 @@ from odradek.streams.edits.manifest import NO_LOG, OWN_LOG, REPARTITION, Manifes
 from odradek.streams.edits.renaming import deployed_topology, name_family
 from odradek.streams.serdes.inference import UNKNOWN
 from odradek.streams.settings import ADDITIONAL_RETENTION_MS, StreamsSettings
+from odradek.streams.stores.realign_buffer import RowVersionsSpec
 from odradek.streams.stores.signatures import update_session_gaps, update_signatures
 from odradek.streams.topology.names import generated_number
 from odradek.streams.topology.topology import Topology
@@ -175,6 +176,8 @@ class Comparison:
         # Java records no signatures, and a reset removes them.
         started = sorted({partition.topic for partition, offset in deployed.offsets.items() if offset and deployed.values.get(partition)})
         if not (skipped := [topic for topic in started if topic in inputs]) or holder.spec.kind in _HOLDS_RESULTS:
+            return verdict
+        if isinstance(holder.spec, RowVersionsSpec):
             return verdict
         if holder.name in self.topology.source_changelogs:
             return Verdict(holder.name, holder.spec.kind, RESTORED, ["its source topic is its changelog"])

@@ -18,6 +18,7 @@ from odradek.services.core.offset_values import value_name
 from odradek.streams.context import TaskContext
 from odradek.streams.errors import FatalError
 from odradek.streams.processors.node import NodeContext, Process
+from odradek.streams.processors.row_versions import is_version, note_earlier_row
 from odradek.streams.serdes.serde import InputUse, SerdeUse
 from odradek.streams.stores.key_value import KeyValueStore
 from odradek.streams.stores.realign_buffer import RealignBuffer
@@ -40,6 +41,8 @@ class Origin:
     label: str
     source: SourceNode
     is_repartitioned: bool
+    # The store with the versions of a table's rows.
+    versions_name: str | None = None
 
 
 class _Record(NamedTuple):
@@ -115,22 +118,22 @@ def _opener(origin: Origin, node: NodeContext) -> Callable[[bytes], None]:
 
 
 def receive(origin: Origin, node: NodeContext) -> Process:
-    """For a preloaded stream, whose records go before those of the other inputs."""
+    """For a preloaded input, whose records go before those of the other inputs."""
     deliver = _opener(origin, node)
-    return lambda key, envelope: deliver(envelope)
+    return _with_earlier_rows(origin, node, lambda key, envelope: deliver(envelope))
 
 
-def receive_latest(times_name: str, origin: Origin, node: NodeContext) -> Process:
-    """For a preloaded table. A row that another partition has already replaced is skipped."""
-    times: KeyValueStore[bytes, int] = node.store(times_name)
-    context, deliver = node.context, _opener(origin, node)
+def _with_earlier_rows(origin: Origin, node: NodeContext, process_envelope: Process) -> Process:
+    """A table's repartition topic starts with the versions of the rows that were processed before the realignment."""
+    if origin.versions_name is None:
+        return process_envelope
+    versions: KeyValueStore[bytes, bytes] = node.store(origin.versions_name)
 
-    def process(key: bytes | None, envelope: bytes) -> None:
-        if key is not None:
-            if context.timestamp < (times.get(key) or 0):
-                return
-            times.put(key, context.timestamp)
-        deliver(envelope)
+    def process(key: Any, value: Any) -> None:
+        if is_version(value):
+            note_earlier_row(versions, key, value)
+        else:
+            process_envelope(key, value)
 
     return process
 
@@ -169,4 +172,4 @@ def receive_in_order(buffer_name: str, origin: Origin, node: NodeContext) -> Pro
 
     time.on_advance = deliver_due
     time.seen = max(time.seen, buffer.newest_time())
-    return process
+    return _with_earlier_rows(origin, node, process)

@@ -96,10 +96,11 @@ class Clients:
         """The `restore` or the `global` consumer."""
         return self._consumer(self.settings.changelog_consumer(role, f"{self.name}-{role}-consumer"), None)
 
-    def sampling_consumer(self) -> Consumer:
-        """Reads a few input records, without waiting for open transactions."""
+    def sampling_consumer(self, *, is_processed: bool) -> Consumer:
+        """Reads input without waiting for open transactions. Of processed input, it reads only what the tasks have read."""
         settings = self.settings.changelog_consumer("restore", f"{self.name}-sampling-consumer")
-        return self._consumer(settings | {"isolation.level": "read_uncommitted", "auto.offset.reset": "earliest"}, None)
+        isolation = self.main_consumer_settings.get("isolation.level", "read_committed") if is_processed else "read_uncommitted"
+        return self._consumer(settings | {"isolation.level": isolation, "auto.offset.reset": "earliest"}, None)
 
     def offset_writer(self) -> Consumer:
         """Commits offsets for the application's group without joining it."""
@@ -131,7 +132,7 @@ class Clients:
         )
 
     def plain_producer(self) -> Producer:
-        """Writes a single record outside the worker's transactions."""
+        """Writes unordered records outside the worker's transactions."""
         given = self.environment
         settings = {name: value for name, value in self.producer_settings.items() if not name.startswith("transaction")}
         settings |= {"enable.idempotence": False, "linger.ms": 0}

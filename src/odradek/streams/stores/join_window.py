@@ -36,6 +36,8 @@ class JoinWindowSpec(StoreSpec):
     retention_ms: int
     # Added to the retention unless Java's rule applies, so that a record at the very end of the grace period finds its entries.
     extra_retention_ms: int = 0
+    # The part of the retention during which the join takes late records.
+    grace_ms: int = 0
 
     def open(self, context: StoreContext) -> JoinWindowStore:
         return JoinWindowStore(self, context)

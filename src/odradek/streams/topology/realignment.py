@@ -14,11 +14,11 @@ from functools import partial
 from typing import Any, Final
 
 from odradek.client import partition_of_key
-from odradek.streams.processors import realigning
+from odradek.streams.processors import realigning, row_versions
 from odradek.streams.processors.stream_time import Timing
-from odradek.streams.serdes.primitives import BYTES, LONG
-from odradek.streams.stores.key_value import KeyValueSpec
-from odradek.streams.stores.realign_buffer import RealignBufferSpec
+from odradek.streams.serdes.primitives import BYTES
+from odradek.streams.stores.realign_buffer import RealignBufferSpec, RowVersionsSpec
+from odradek.streams.stores.versioned import VersionedSpec
 from odradek.streams.topology.key_partitioners import KeyPartitioner
 from odradek.streams.topology.keyed_inputs import PARTITIONER_NAMES, KeyedInputs, source_label
 from odradek.streams.topology.lineage import preloaded_nodes
@@ -47,11 +47,45 @@ def realigned_labels(application_id: str, labels: Iterable[str], topics: Collect
     return {label for label in labels for name in PARTITIONER_NAMES if f"{application_id}-{realigned_topic(label, name)}" in topics}
 
 
-def placed_topology(program: Topology, placements: Iterable[tuple[KeyedInputs, Placement]]) -> Topology:
+def has_row_versions(program: Topology, source: SourceNode) -> bool:
+    """Whether a source's rows need `processors.row_versions`. A versioned table orders its rows itself, and needs the older ones too."""
+    children = (node for node in program.nodes.values() if isinstance(node, ProcessorNode) and source.name in node.parents)
+    return source.is_table and not any(isinstance(program.stores[name], VersionedSpec) for node in children for name in node.stores)
+
+
+def single_task_topology(program: Topology, partitioned_topics: Collection[str]) -> Topology:
+    """For one task that reads all partitions. It has all keys, but the rows of a key can arrive out of order."""
+    sources = (node for node in program.nodes.values() if isinstance(node, SourceNode))
+    tables = [source for source in sources if has_row_versions(program, source) and source.topics[0] in partitioned_topics]
+    if not tables:
+        return program
+    topology = _copied(program)
+    for source in tables:
+        _keep_newest_rows(topology, source, source.name)
+    topology.nodes = _sorted_nodes(topology)
+    return topology
+
+
+def _copied(program: Topology) -> Topology:
     topology = copy(program)
     topology.nodes = {name: copy(node) for name, node in program.nodes.items()}
     topology.stores, topology.internal_topics = dict(program.stores), dict(program.internal_topics)
     topology.realigned_sources = set()
+    return topology
+
+
+def _keep_newest_rows(topology: Topology, source: SourceNode, parent: str) -> str:
+    """Put the operator between `parent` and its children, and return the name of its store. `parent` may be added later."""
+    name = f"{source_label(source)}-realigned-versions"
+    topology.add_store(RowVersionsSpec(name=name, is_queryable=False, **_BYTES))
+    _move_children(topology, parent, name)
+    operator = partial(row_versions.keep_newest, name)
+    topology.nodes[name] = ProcessorNode(name=name, parents=(parent,), location=source.location, operator=operator, stores=[name])
+    return name
+
+
+def placed_topology(program: Topology, placements: Iterable[tuple[KeyedInputs, Placement]]) -> Topology:
+    topology = _copied(program)
     for group, placement in placements:
         partitioner = group.partitioner(placement.partitioner)
         for source in (*group.inputs, *group.repartitioned):
@@ -83,17 +117,14 @@ def _realign(topology: Topology, program: Topology, group: KeyedInputs, partitio
         reader = _add_repartition(topology, source, realigned_topic(label, partitioner_name), group.partitioner(partitioner_name))
         readers[source.name] = reader
         shared: dict[str, Any] = {"name": name, "parents": (reader,), "location": source.location}
-        if source.name not in preloaded:
-            operator = partial(realigning.receive_in_order, buffer.name, realigning.Origin(label, source, is_repartitioned=False))
-            topology.add(ProcessorNode(operator=operator, stores=[buffer.name], timing=timing, **shared))
-        elif source.is_table:
-            times = KeyValueSpec(name=f"{name}-times", key_serde=BYTES, value_serde=LONG, is_queryable=False)
-            topology.add_store(times)
-            operator = partial(realigning.receive_latest, times.name, realigning.Origin(label, source, is_repartitioned=False))
-            topology.add(ProcessorNode(operator=operator, stores=[times.name], **shared))
+        versions_name = _keep_newest_rows(topology, source, name) if has_row_versions(program, source) else None
+        origin = realigning.Origin(label, source, is_repartitioned=False, versions_name=versions_name)
+        stores = [] if versions_name is None else [versions_name]
+        if source.name in preloaded:
+            topology.add(ProcessorNode(operator=partial(realigning.receive, origin), stores=stores, **shared))
         else:
-            operator = partial(realigning.receive, realigning.Origin(label, source, is_repartitioned=False))
-            topology.add(ProcessorNode(operator=operator, **shared))
+            operator = partial(realigning.receive_in_order, buffer.name, origin)
+            topology.add(ProcessorNode(operator=operator, stores=[buffer.name, *stores], timing=timing, **shared))
     for source in _overtaking_sources(program, group):
         if buffer.name in topology.stores and source.name not in preloaded:
             name = f"{source.name}-realigned"

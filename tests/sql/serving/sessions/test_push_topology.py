@@ -33,7 +33,7 @@ def test_a_stream_record_joins_the_table_rows_that_precede_it_in_the_same_batch(
     plan = plan_push(parse_statement("SELECT n, city FROM visits JOIN users ON who = id EMIT CHANGES").query, catalog, env)
     query = build(plan, "push", settings.streams, env, log=rows.append, on_row=lambda row, _: rows.append(row))
     with ExitStack() as stack:
-        local = LocalTopology(query, settings, stack)
+        local = LocalTopology(query, settings, (), stack)
         for time_ms, insert in enumerate(
             ("users VALUES (1, 'rome')", "visits VALUES (7, 1)", "users VALUES (1, 'oslo')", "visits VALUES (8, 1)")
         ):

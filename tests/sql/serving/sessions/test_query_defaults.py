@@ -5,6 +5,7 @@ import random
 import time
 from bisect import bisect_right
 from collections import Counter, defaultdict
+from itertools import islice, takewhile
 
 import httpx
 import pytest
@@ -289,6 +290,32 @@ def test_queries_adopt_a_partitioner_and_keep_their_state_when_another_appears(b
         produce(broker, topic, keyed(100, 2_000), "murmur2")
     sql.execute(CATCH_UP)
     assert_keyed_results(sql, 100, 101)
+
+
+def test_late_rows_of_another_partitioner_leave_the_result_of_the_select(broker, sql):
+    topic = declare(broker, sql, "TABLE", "a", keyed(1, 2_000) + keyed(None, 3_000)[:10])
+    sql.execute(f"{CATCH_UP}; CREATE TABLE copied AS {KEYED_QUERIES['copied']}")
+    assert len(rows(sql, "SELECT * FROM copied")) == 10
+
+    for number, timestamp in ((7, 1_000), (8, 1_500)):
+        produce(broker, topic, keyed(number, timestamp), "murmur2")
+        assert rows(sql, "SELECT * FROM copied") == rows(sql, "SELECT * FROM a")
+
+
+@pytest.mark.parametrize("query", [KEYED_QUERIES["copied"], f"{KSQLDB}; {KEYED_QUERIES['joined']}"], ids=["table", "join"])
+def test_push_query_ends_with_the_rows_of_the_select_whatever_the_partitioners(broker, sql, query):
+    topic = declare(broker, sql, "TABLE", "a", keyed(1, 2_000))
+    declare(broker, sql, "TABLE", "b", [*keyed(1, 2_000), ("last", 1, 2_000)], partitioner="fnv1a")
+    result = sql.execute(f"{query} EMIT CHANGES")
+    changes = map(tuple, result)
+    pushed = dict(islice(changes, 20))
+
+    produce(broker, topic, keyed(7, 1_000), "murmur2")
+    produce(broker, topic, [("last", 1, 3_000)])
+    pushed.update(takewhile(lambda row: row[0] != "last", changes))
+
+    assert result.warnings == []
+    assert pushed | {"last": 1} == dict(rows(sql, "SELECT id, n FROM a"))
 
 
 def test_windows_keep_their_state_when_another_partitioner_appears(broker, sql):

@@ -44,6 +44,7 @@ from odradek.streams.processors.task import Task
 from odradek.streams.runtime.checks.join_order_check import JoinOrderCheck
 from odradek.streams.runtime.input_queues import InputQueues, by_partition
 from odradek.streams.settings import BUFFERED_RECORDS, CACHE_BYTES, MAX_TASK_IDLE_MS, StreamsSettings
+from odradek.streams.topology.realignment import single_task_topology
 
 IDLE_S: Final = 1.0
 LIMIT_REACHED: Final = "Limit Reached"
@@ -61,8 +62,8 @@ def _now_ms() -> int:
 class LocalTopology:
     """Runs a topology as one task. Its stores are in a temporary directory, and repartitioned records loop back into the task."""
 
-    def __init__(self, query: RunnableQuery, settings: SqlSettings, stack: ExitStack) -> None:
-        topology = query.app.topology()
+    def __init__(self, query: RunnableQuery, settings: SqlSettings, partitions: Collection[TopicPartition], stack: ExitStack) -> None:
+        topology = single_task_topology(query.app.topology(), {topic for topic, index in partitions if index})
         self.settings = streams = StreamsSettings(query.app.application_id, query.app.settings)
         whole = topology.sub_topology_of(0, topology.nodes.values())
         environment = TaskEnvironment(
@@ -264,7 +265,7 @@ class PushQuery:
         await consumer.assign(partitions)
         resources = ExitStack()
         stack.push_async_callback(thread.clean_up, resources.close)
-        local = await thread.run(LocalTopology, self.query, settings, resources)
+        local = await thread.run(LocalTopology, self.query, settings, partitions, resources)
         ends = None
         if self._is_bounded or settings.starts_at_latest:
             tables = {one.topic for one in self._sources if one.kind == "TABLE"}

@@ -15,6 +15,7 @@ from odradek.streams.assignment.topology_change import Incompatibility, Incompat
 from odradek.streams.edits.deployed import LOST_INPUT, Deployed
 from odradek.streams.edits.manifest import SUMMARY_PREFIX, manifest_key
 from odradek.streams.edits.verdicts import DELETED_CHANGELOG, INCOMPATIBLE, NEW, Comparison, Move
+from odradek.streams.runtime.checks.earlier_rows import send_versions
 from odradek.streams.runtime.checks.input_placement import InputPlacement, PlacedProgram
 from odradek.streams.runtime.checks.key_placement import has_misplaced_key
 from odradek.streams.runtime.clients import Clients
@@ -105,7 +106,7 @@ class DeploymentCheck:
         comparison = await self._compare_with_input(deployed, placed.topology)
         for reason in comparison.problems():
             report_incompatibility(f"{reason}; {REMEDY}", self._settings)
-        await self._move_stores(comparison)
+        await self._move_stores(comparison, placed)
         self._record(placed)
         values = self._clients.environment.offset_values
         values.update(comparison.unlogged_partition_counts())
@@ -133,7 +134,7 @@ class DeploymentCheck:
         deployed = await self._read()
         placed = await self._place(deployed, suspects)
         if placed.topology.realigned_sources:
-            await self._move_stores(Comparison(placed.topology, self._settings, deployed))
+            await self._move_stores(Comparison(placed.topology, self._settings, deployed), placed)
         self._record(placed)
         return placed.topology
 
@@ -148,9 +149,12 @@ class DeploymentCheck:
         for message, details in placed.notes:
             log.info(message, extra=details)
 
-    async def _move_stores(self, comparison: Comparison) -> None:
-        if comparison.moves:
+    async def _move_stores(self, comparison: Comparison, placed: PlacedProgram) -> None:
+        """The offsets are committed last, because they show that the versions of the earlier rows are complete."""
+        if comparison.moves or placed.earlier_rows:
             await self._internal_topics(comparison).prepare()
+            for rows in placed.earlier_rows:
+                await send_versions(self._clients, rows)
             await self._carry_over(comparison)
 
     async def _check_group_is_empty(self) -> None:

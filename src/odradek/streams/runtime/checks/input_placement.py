@@ -19,21 +19,21 @@ from odradek.services.core.offset_values import value_name
 from odradek.streams.assignment.partitions import AssignmentError, lay_out_tasks
 from odradek.streams.assignment.topology_change import IncompatibleTopology, wrong_state_error
 from odradek.streams.edits.deployed import Deployed
-from odradek.streams.processors.timestamps import to_timestamp
-from odradek.streams.records import RecordMetadata
 from odradek.streams.runtime.batch_scans import keys_fit
+from odradek.streams.runtime.checks.earlier_rows import EarlierRows
 from odradek.streams.runtime.checks.key_placement import SAMPLE_OFFSETS, log_ranges, read_batches
+from odradek.streams.runtime.checks.passed_records import PassedRecords
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.group.topology_topics import subtopology_topics
 from odradek.streams.runtime.internal_topics import report_incompatibility
 from odradek.streams.runtime.positions.offset_metadata import decode_offset_metadata
-from odradek.streams.serdes.serde import InputUse
-from odradek.streams.settings import GROUP_PROTOCOL, IDLE_PARTITION_MS
+from odradek.streams.settings import GROUP_PROTOCOL
+from odradek.streams.stores.join_window import JoinWindowSpec
 from odradek.streams.stores.signatures import SIGNATURE_PREFIX
 from odradek.streams.topology.key_partitioners import KEY_PARTITIONERS
-from odradek.streams.topology.keyed_inputs import DECLARED, PARTITIONER_NAMES, KeyedInputs, keyed_inputs
+from odradek.streams.topology.keyed_inputs import DECLARED, PARTITIONER_NAMES, KeyedInputs, keyed_inputs, source_label
 from odradek.streams.topology.nodes import SourceNode
-from odradek.streams.topology.realignment import Placement, placed_topology, realigned_topic
+from odradek.streams.topology.realignment import Placement, has_row_versions, placed_topology, realigned_topic
 from odradek.streams.topology.topology import Topology
 
 # The kind of committed value that has a group's partitioner, as its position in PARTITIONER_NAMES.
@@ -48,6 +48,7 @@ class PlacedProgram:
     topology: Topology
     values: dict[str, int] = field(default_factory=dict)
     needs_empty_group: bool = False
+    earlier_rows: list[EarlierRows] = field(default_factory=list)
     # The messages that describe a change, with their details.
     notes: list[tuple[str, dict[str, str]]] = field(default_factory=list)
 
@@ -103,6 +104,7 @@ class InputPlacement:
             if placement.is_realigned:
                 topic = self._program.application_id + "-" + realigned_topic(group.labels[0], placement.partitioner)
                 placed.needs_empty_group |= topic not in self._deployed.committed_topics
+                placed.earlier_rows += await self._earlier_rows(group, placement)
             # A single task has all keys, unless a pattern matches a larger topic later.
             if placement.is_realigned or count != 1 or any(source.pattern for source in group.inputs):
                 placements.append((group, placement))
@@ -134,12 +136,8 @@ class InputPlacement:
             if not is_proven:
                 raise _unknown_state(found.misplaced)
             self._check_can_realign(group, found.misplaced, has_state=has_state)
-            if has_state and self._was_overtaken(group, found.misplaced, name, count):
-                problem = (
-                    f"the record at {_position(found.misplaced)} is not in the partition of its key, and a join has already committed "
-                    "the results of later records without it"
-                )
-                report_incompatibility(f"{problem}. To correct them, {_REBUILD}", self._clients.settings, wrong_state=problem)
+            if has_state and self._joins_by_time(group):
+                await self._check_not_passed(group, name, count)
             details = {"topics": topics, "record": _position(found.misplaced)}
             placed.notes.append(("the producers use different partitioners, so the input is repartitioned", details))
             return Placement(name, count, is_realigned=True)
@@ -154,7 +152,7 @@ class InputPlacement:
         """A sample of the offsets before the application's position, and the offsets after it that have to be read now.
 
         A join of a stream reads its whole backlog, because its other tasks could pass a misplaced record long before one of them finds it.
-        So does a table, because a misplaced row that is found late could replace a newer one.
+        So does a table, which would otherwise emit rows that a misplaced one has replaced.
         """
         logs = await log_ranges(self._admin, self._partitions(self._topics(group)))
         is_complete = is_suspect or self._joins_by_time(group) or any(source.is_table for source in group.inputs)
@@ -199,16 +197,44 @@ class InputPlacement:
             f"To let the application repartition its input, {remedy}"
         )
 
-    def _was_overtaken(self, group: KeyedInputs, record: ConsumerRecord, name: str, count: int) -> bool:
-        """Whether the task that should have received a record has passed its time by more than any producer may be late."""
-        source = self._source(group, record.topic)
-        if not self._joins_by_time(group) or source.is_preloaded or record.key is None:
-            return False
-        index = group.partitioner(name)(record.key[: -source.key_serde.window_suffix_bytes or None], count)
-        topics = [topic for topic in self._all_topics(group) - {record.topic} if not self._source(group, topic).is_preloaded]
-        commits = filter(None, (self._committed.get(TopicPartition(topic, index)) for topic in topics))
-        passed_ms = max((decode_offset_metadata(commit.metadata or "")[0] for commit in commits), default=-1)
-        return 0 <= _timestamp_ms(source, record) < passed_ms - self._clients.settings[IDLE_PARTITION_MS]
+    async def _check_not_passed(self, group: KeyedInputs, name: str, count: int) -> None:
+        """Reject a realignment after which a join would continue with results that lack a misplaced record."""
+        sources = {topic: source for topic in sorted(self._all_topics(group)) if not (source := self._source(group, topic)).is_preloaded}
+        inputs = self._topics(group)
+        processed = await self._processed(sources, count)
+        graces_ms = [spec.grace_ms for spec in group.part.stores.values() if isinstance(spec, JoinWindowSpec)]
+        passed = PassedRecords(
+            clients=self._clients,
+            admin=self._admin,
+            sources=sources,
+            partitioner=group.partitioner(name),
+            partition_count=count,
+            grace_ms=min(graces_ms, default=None),
+            times_ms={partition: decode_offset_metadata(commit.metadata or "")[0] for partition, commit in self._committed.items()},
+            processed={partition: offsets for partition, offsets in processed.items() if partition.topic in inputs or not offsets.start},
+        )
+        _, waiting = await self._offsets(group, is_suspect=True)
+        if (record := await passed.find(waiting)) is not None:
+            problem = (
+                f"the record at {_position(record)} is not in the partition of its key, and a join has already committed "
+                "the results of later records without it"
+            )
+            report_incompatibility(f"{problem}. To correct them, {_REBUILD}", self._clients.settings, wrong_state=problem)
+
+    async def _earlier_rows(self, group: KeyedInputs, placement: Placement) -> list[EarlierRows]:
+        """The tables that have state, and that are realigned for the first time."""
+        found = []
+        for source in group.inputs:
+            topic = f"{self._program.application_id}-{realigned_topic(source_label(source), placement.partitioner)}"
+            if has_row_versions(self._program, source) and topic not in self._deployed.committed_topics and self._has_state(group):
+                found.append(EarlierRows(topic, await self._processed(source.topics, placement.partition_count)))
+        return found
+
+    async def _processed(self, topics: Collection[str], count: int) -> dict[TopicPartition, range]:
+        """The offsets that the first `count` tasks have processed, and that the topics still have."""
+        offsets = self._deployed.offsets
+        logs = await log_ranges(self._admin, [one for one in offsets if one.topic in topics and one.partition < count])
+        return {partition: range(log.start, min(offsets[partition], log.stop)) for partition, log in logs.items()}
 
     def _joins_by_time(self, group: KeyedInputs) -> bool:
         """The final rows of joined tables do not depend on the order in which their inputs are read."""
@@ -287,19 +313,6 @@ def adopted_partitioner(labels: Collection[str], committed: Iterable[Mapping[str
     """The partitioner that the tasks have committed for the group with these labels."""
     names = [value_name(_PLACED, label) for label in labels]
     return next((PARTITIONER_NAMES[values[name]] for values in committed for name in names if name in values), None)
-
-
-def _timestamp_ms(source: SourceNode, record: ConsumerRecord) -> int:
-    """-1 for a malformed record, which the task reports."""
-    if source.timestamp_extractor is None:
-        return record.timestamp_ms
-    metadata = RecordMetadata(record.timestamp_ms, record.headers, record.topic, record.partition, record.offset)
-    try:
-        key = None if record.key is None else source.key_serde.decoder(InputUse(record.topic, True))(record.key)
-        value = None if record.value is None else source.value_serde.decoder(InputUse(record.topic, False))(record.value)
-        return to_timestamp(source.timestamp_extractor(key, value, metadata))
-    except Exception:
-        return -1
 
 
 def _position(record: ConsumerRecord) -> str:

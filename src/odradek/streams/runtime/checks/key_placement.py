@@ -44,14 +44,14 @@ async def log_ranges(admin: AdminClient, partitions: Collection[TopicPartition])
 
 
 async def read_batches(
-    clients: Clients, ranges: Mapping[TopicPartition, range]
+    clients: Clients, ranges: Mapping[TopicPartition, range], *, is_processed: bool = False
 ) -> AsyncGenerator[tuple[TopicPartition, list[ConsumerRecord]]]:
     """Yield the records in these ranges, in non-empty runs of one partition. Raises ClientError."""
     if not (waiting := [partition for partition, offsets in ranges.items() if offsets]):
         return
     clock = asyncio.get_running_loop().time
     deadline_s = clock() + _TIMEOUT_S
-    async with clients.sampling_consumer() as consumer:
+    async with clients.sampling_consumer(is_processed=is_processed) as consumer:
         await consumer.assign(waiting)
         for partition in waiting:
             consumer.seek(partition, ranges[partition].start)

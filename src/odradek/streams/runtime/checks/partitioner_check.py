@@ -1,6 +1,6 @@
 """Warns once if sampled keys are not where their source's partitioner puts them, or if merged topics place keys differently.
 
-This covers only what `GrowthGuard` cannot enforce: SQL's push queries and older persistent queries, custom processors, and keys that
+This covers only what `GrowthGuard` cannot enforce: SQL's older persistent queries, custom processors, and keys that
 the program places itself.
 """
 
