@@ -1,13 +1,18 @@
 """A fault of a persistent query lasts as long as the rows that it has affected, and its error names what to do."""
 
+import asyncio
 import re
 
 import pytest
 
 from odradek.sql import SqlError, connect
+from odradek.sql.runtime.server import command_summary, writer
+from odradek.sql.serving.reads import query_warnings
+from odradek.sql.serving.sessions import engine
+from tests.sql.serving.sessions.test_skipped_records import Platform
 from tests.sql.serving.sessions.test_skipped_records import platform as platform
 from tests.sql.serving.sessions.test_skipped_records import server as server
-from tests.support.polling import eventually
+from tests.support.polling import eventually, wait_until
 from tests.support.sql_server import sql_server
 
 INCOMPLETE = "would be wrong or incomplete"
@@ -71,6 +76,150 @@ def test_replacement_repairs_only_what_a_table_computes_from_its_state(platform)
 
     eventually(lambda: platform.read("SELECT part FROM outside"), [(10,)])
     assert INCOMPLETE in platform.read("SELECT * FROM inside")
+
+
+@pytest.mark.parametrize("statement", ["TERMINATE ALL", "DROP STREAM clicks CASCADE"])
+def test_failure_in_the_last_batch_outlasts_its_query(platform, server, monkeypatch, statement):
+    platform.send(PAGES[0])
+    platform.declare()
+    platform.sql.execute(f"{NUMBERS}; CREATE STREAM later WITH (KAFKA_TOPIC = '{platform.topic}-later') AS SELECT n FROM numbers")
+    eventually(lambda: platform.read("SELECT * FROM later"), [(10,)])
+    with_left_faults = writer.with_left_faults
+
+    def process_last_batch():
+        platform.send(PAGES[1])
+        wait_until(lambda: len(platform.broker.topic(f"{platform.topic}-later").records()) == 2)
+
+    async def collect_before_last_batch(*arguments):
+        monkeypatch.undo()
+        collected = await with_left_faults(*arguments)
+        await asyncio.to_thread(process_last_batch)
+        return collected
+
+    monkeypatch.setattr(writer, "with_left_faults", collect_before_last_batch)
+    platform.sql.execute(statement)
+
+    declare_again(platform, f"{platform.topic}-later")
+    assert "drop it with DELETE TOPIC" in platform.read("SELECT * FROM again")
+    if statement.startswith("TERMINATE"):
+        assert INCOMPLETE in platform.read("SELECT * FROM numbers")
+        assert INCOMPLETE in platform.read("SELECT * FROM later")
+
+
+def test_result_is_unreadable_until_every_server_has_stopped_its_query(platform, server, monkeypatch):
+    platform.send(1)
+    platform.declare()
+    platform.sql.execute(COPY)
+    eventually(lambda: platform.read("SELECT * FROM copied"), [(1,)])
+
+    async def stalled_member(group_id):
+        return ["stalled"]
+
+    with monkeypatch.context() as patch:
+        patch.setattr(server.engine.services.cluster, "member_client_ids", stalled_member)
+        patch.setattr(engine, "_CLEANUP_WAIT_S", 0)
+        patch.setattr(query_warnings, "_ENDING_WAIT_S", 0)
+        platform.sql.execute("TERMINATE ALL")
+        assert "has not stopped on every server" in platform.read("SELECT * FROM copied")
+
+    assert platform.read("SELECT * FROM copied") == [(1,)]
+
+
+def declare_again(platform, topic):
+    platform.sql.execute(f"CREATE STREAM again (n int) WITH (KAFKA_TOPIC = '{topic}', FORMAT = 'JSON')")
+
+
+def create_faulty_topic(platform):
+    platform.send(*PAGES)
+    platform.declare()
+    platform.sql.execute(NUMBERS.replace(" AS SELECT", f" WITH (KAFKA_TOPIC = '{platform.topic}-numbers') AS SELECT"))
+    fails(platform, "numbers")
+    return f"{platform.topic}-numbers"
+
+
+@pytest.mark.parametrize("statement", ["DROP STREAM numbers", "TERMINATE ALL; DROP STREAM numbers"])
+def test_fault_stays_with_the_topic_of_a_dropped_stream(platform, broker, service, tmp_path, monkeypatch, server, statement):
+    topic = create_faulty_topic(platform)
+    platform.sql.execute(statement)
+    # The second server starts from a summary, which omits the commands of the dropped stream.
+    services = server.engine.services
+    monkeypatch.setattr(command_summary, "SAVED_MIN", 1)
+    services.summaries._due_count = 1
+    services.blocking(services.save_summary())
+    assert len(services.blocking(services.summaries.load()).offsets) < services.state.command_count
+
+    declare_again(platform, topic)
+
+    assert "drop it with DELETE TOPIC" in platform.read("SELECT * FROM again")
+    with sql_server(broker.bootstrap, tmp_path / "second", service) as other, connect(other.url, dialect="standard") as sql:
+        assert INCOMPLETE in Platform(broker, topic, sql).read("SELECT * FROM again")
+    platform.sql.execute("DROP STREAM again DELETE TOPIC")
+    platform.sql.execute(CORRECTED.replace(" AS SELECT", f" WITH (KAFKA_TOPIC = '{topic}') AS SELECT"))
+    eventually(lambda: platform.read("SELECT sum(n) FROM numbers"), [(1510,)])
+
+
+def test_second_declaration_over_the_topic_of_a_running_query_has_its_faults(platform):
+    declare_again(platform, create_faulty_topic(platform))
+
+    assert INCOMPLETE in platform.read("SELECT * FROM again")
+
+
+def test_topic_that_another_client_has_recreated_has_no_fault(platform, broker):
+    topic = create_faulty_topic(platform)
+    platform.sql.execute("DROP STREAM numbers")
+    Platform(broker, topic, platform.sql).recreate_topic()
+
+    declare_again(platform, topic)
+
+    assert platform.read("SELECT * FROM again") == []
+
+
+@pytest.mark.parametrize("is_accepted", [False, True])
+def test_omission_of_a_dropped_input_names_a_remedy_that_still_exists(platform, is_accepted):
+    platform.send(1, b'{"n": 2')
+    platform.declare()
+    platform.sql.execute(f"CREATE STREAM copied WITH (KAFKA_TOPIC = '{platform.topic}-copied') AS SELECT n FROM clicks")
+    error = fails(platform, "copied")
+    if is_accepted:
+        platform.accept(error)
+    eventually(lambda: len(platform.broker.topic(f"{platform.topic}-copied").records()), 1)
+    platform.sql.execute("DROP STREAM clicks CASCADE")
+
+    declare_again(platform, f"{platform.topic}-copied")
+
+    result = platform.read("SELECT * FROM again")
+    assert result == [(1,)] if is_accepted else "drop it with DELETE TOPIC" in result
+
+
+def test_replacement_with_other_settings_computes_the_failed_rows_again(platform):
+    platform.send(0, key=b"a")
+    platform.sql.execute(f"CREATE STREAM keyed (id text KEY, n int) WITH (KAFKA_TOPIC = '{platform.topic}', VALUE_FORMAT = 'JSON')")
+    statement = "CREATE OR REPLACE TABLE parts AS SELECT id, 10 / SUM(n) AS part FROM keyed GROUP BY id"
+    in_ksqldb(platform, f"{statement}; CREATE TABLE later AS SELECT * FROM parts")
+    fails(platform, "later")
+
+    in_ksqldb(platform, f"SET 'commit.interval.ms' = '90'; {statement}")
+
+    assert INCOMPLETE in platform.read("SELECT * FROM later")
+    eventually(lambda: "by zero" in platform.read("SELECT * FROM later"), True)
+    in_ksqldb(platform, f"PAUSE ALL; {statement.replace('SUM(n)', '(SUM(n) + 1)')}")
+    assert "has yet to compute" in platform.read("SELECT * FROM later")
+    platform.sql.execute("RESUME ALL")
+    eventually(lambda: platform.read("SELECT part FROM later"), [(10,)])
+
+
+def test_replacement_does_not_repair_a_final_result(platform):
+    platform.send(0, key=b"a", age_ms=60_000)
+    platform.send(1, key=b"a")
+    platform.sql.execute(f"CREATE STREAM keyed (id text KEY, n int) WITH (KAFKA_TOPIC = '{platform.topic}', VALUE_FORMAT = 'JSON')")
+    window = "WINDOW TUMBLING (SIZE 1 SECOND, GRACE PERIOD 0 SECONDS)"
+    statement = f"CREATE OR REPLACE TABLE parts AS SELECT id, 10 / SUM(n) AS part FROM keyed {window} GROUP BY id EMIT FINAL"
+    in_ksqldb(platform, statement)
+    eventually(lambda: len(platform.sql.execute("DESCRIBE parts").warnings), 1)
+
+    in_ksqldb(platform, f"SET 'commit.interval.ms' = '90'; {statement}")
+
+    eventually(lambda: "drop it with DELETE TOPIC" in platform.read("SELECT * FROM parts"), True)
 
 
 def test_record_without_a_key_fails_a_grouping_and_stays_in_an_outer_join(platform, broker):

@@ -68,8 +68,12 @@ def build(
     log: Callable[[ProcessingFailure], None],
     on_row: Callable[[Row, bool], None] | None = None,
     realignments: Mapping[str, Realignment] | None = None,
+    revision: int = 0,
 ) -> RunnableQuery:
-    """`log` receives the records that fail. `on_row` receives a push query's rows, each with whether it is a deletion."""
+    """`log` receives the records that fail. `on_row` receives a push query's rows, each with whether it is a deletion.
+
+    `revision` is the value of the query's failure mark.
+    """
     root = plan.root
     env = replace(env, formats=env.formats.with_arithmetic(wraps=env.functions.with_settings(env.settings).wraps))
     # Expressions report their own failures, so no handler has to guard the operators, and stores can cache rows as objects.
@@ -84,7 +88,7 @@ def build(
     flow = StepBuilder(assembly, result if isinstance(root, Write) else None, realignments or {}).build(result, ())
     table = _table_access(assembly, plan, flow) if isinstance(flow, TableFlow) and not isinstance(root, Push) else None
     if isinstance(root, Write):
-        _write(assembly, root, _records(republished(assembly, plan, flow) if isinstance(flow, TableFlow) else flow))
+        _write(assembly, root, _records(republished(assembly, plan, flow, revision) if isinstance(flow, TableFlow) else flow))
     elif isinstance(root, Push):
         assert on_row is not None
         _push(assembly, root, _records(flow), on_row)

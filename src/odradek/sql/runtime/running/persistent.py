@@ -46,6 +46,7 @@ from odradek.sql.runtime.server.permissions import Permissions
 from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.settings import QUERIES_FILE
 from odradek.sql.runtime.server.state import Deployment
+from odradek.sql.runtime.server.termination import settle
 from odradek.streams.assignment.task_id import HostInfo
 from odradek.streams.processors.realigning import has_delivered
 from odradek.streams.query.model import StoreUnavailable
@@ -109,6 +110,7 @@ class PersistentQueries:
         self._cleaned = set(services.state.retired)
         if services.state.retired and self._endpoint is not None:
             unfinished = await services.cluster.applications_with_remains(self._cleaned, await services.cluster.topic_names())
+            services.unsettled_endings.note_settled(services.state.leftovers.endings, self._cleaned - unfinished)
             state_root = self._directory(services.settings.topic_prefix).parent
             self._cleaned = {retired for retired in self._cleaned - unfinished if not path_exists(state_root / retired)}
         self._is_open = True
@@ -512,8 +514,7 @@ class PersistentQueries:
             self._collection = asyncio.get_running_loop().call_later(_COLLECTION_DELAY_S, self._collect_garbage)
         try:
             async with asyncio.timeout(_CLEANUP_S):
-                while await cluster.member_client_ids(application_id):
-                    await asyncio.sleep(4 * _POLL_S)
+                await settle(self._services, application_id)
                 await asyncio.to_thread(shutil.rmtree, self._directory(application_id), ignore_errors=True)
                 topics = self._internal_topics(application_id, await cluster.topic_names())
                 await cluster.delete_topics(topics)

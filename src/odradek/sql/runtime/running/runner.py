@@ -21,6 +21,7 @@ from odradek.services.upstream.table_watch import stored_warnings
 from odradek.sql.engines.streaming.placement import PLACED_INPUT
 from odradek.sql.engines.streaming.processing_log import ProcessingFailure
 from odradek.sql.engines.streaming.realignment import Realignment
+from odradek.sql.engines.streaming.republishing import MARK_NAME
 from odradek.sql.engines.streaming.topology import RunnableQuery, build
 from odradek.sql.engines.unread_spans import OpenSpan, SkipControl, describe_spans
 from odradek.sql.engines.views.compute_task import UnfinishedLoad
@@ -46,7 +47,7 @@ from odradek.sql.runtime.running.view_placement import view_placement
 from odradek.sql.runtime.running.view_progress import ViewProgress
 from odradek.sql.runtime.running.view_usage import ViewUsage, directory_bytes
 from odradek.sql.runtime.server.cluster import Cluster
-from odradek.sql.runtime.server.failure_marks import LATE_MARK_NAME, LOST_MARK_NAME, MARK_NAME, failure_mark, is_repairable
+from odradek.sql.runtime.server.failure_marks import LATE_MARK_NAME, LOST_MARK_NAME, failure_mark, is_repairable
 from odradek.sql.runtime.server.processing_log import FAILURE_PREFIX
 from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.settings import (
@@ -91,6 +92,7 @@ _DROPPED_CLOSE_S: Final = 3.0
 
 T = TypeVar("T")
 LATE_RECORDS: Final = "records were dropped because their window had closed. A longer GRACE PERIOD would include them."
+_AWAITS_REPAIR: Final = "the replacement has yet to compute the rows that had failed. Retry later, and RESUME the query if it is paused."
 ONE_THREAD: Final = "num.stream.threads has no effect: a query with a lambda or a table function has one thread on each server."
 
 
@@ -155,8 +157,9 @@ def build_query(
         staging_topic = None if deployment.phase == "LIVE" else deployment.staging_topic
         return plan.build(deployment.application_id, streams, environment, log=on_failure, staging_topic=staging_topic)
     environment = replace(environment, open_read_ahead=_open_read_ahead)
-    query = build(plan, deployment.application_id, streams, environment, log=on_failure, realignments=realignments)
-    if mark is not None and offset_values is not None:
+    assert mark is not None, "only a view has none"
+    query = build(plan, deployment.application_id, streams, environment, log=on_failure, realignments=realignments, revision=mark.value)
+    if offset_values is not None:
         query.app.graph.on_late = partial(offset_values.__setitem__, LATE_MARK_NAME, mark.value)
     return query
 
@@ -182,7 +185,7 @@ class QueryRunner(Runner):
         super().__init__(services, deployment, is_paused)
         self.has_thread = needs_thread(deployment)
         self._missed: list[str] = []
-        self._has_late = False
+        self._has_late = self._awaits_repair = False
         self._has_failed = self._runs_elsewhere = False
         # Whether the view has stopped until a source table has its former key again.
         self.awaits_key = False
@@ -366,6 +369,8 @@ class QueryRunner(Runner):
             self._unread.note_committed(committed)
             self._services.processing_log.note_committed(self.deployment.query.id, committed.values())
             self._has_late = self._has_late or any(LATE_MARK_NAME in values for values in committed.values())
+        if (mark := failure_mark(self.deployment)) is not None:
+            self._awaits_repair = mark.awaits_repair(committed.values())
         self._committed_marks = {name for values in committed.values() for name in values}
         if table_topics:
             total: Counter[str] = Counter()
@@ -374,7 +379,8 @@ class QueryRunner(Runner):
             self._missed = stored_warnings(table_topics, total)
 
     def _state_faults(self) -> list[str]:
-        return state_faults(self.deployment.query.plan.topics, self._committed_marks.union(self._offset_values.copy()))
+        found = state_faults(self.deployment.query.plan.topics, self._committed_marks.union(self._offset_values.copy()))
+        return [*found, _AWAITS_REPAIR] if self._awaits_repair else found
 
     async def faults(self) -> list[Finding]:
         """What is known to make the query's result wrong or incomplete. Call `update_warnings` first."""

@@ -14,7 +14,7 @@ from odradek.base.errors import OdradekError
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, ZERO_UUID
 from odradek.changes.source_types import SourceTable
 from odradek.client import Admin, AdminClient, BrokerError, ClientError, Consumer, ConsumerRecord, NewTopic, Producer, TopicPartition
-from odradek.client.admin.core.offset_calls import ListOffsets
+from odradek.client.admin.core.offset_calls import FetchOffsets, ListOffsets
 from odradek.client.connection.core.lookups import RecentLeaders
 from odradek.client.connection.requester import Deadline
 from odradek.client.consumer.core.fetch_calls import IsolationLevel
@@ -211,9 +211,10 @@ class Cluster:
     async def committed_offsets(self, group_id: str) -> dict[TopicPartition, int]:
         return {partition: one.offset for partition, one in (await self.admin.committed_offsets([group_id])).single().items()}
 
-    async def committed_values(self, group_id: str) -> dict[TopicPartition, dict[str, int]]:
-        """The named numbers in the metadata of a group's committed offsets."""
-        offsets = (await self.admin.committed_offsets([group_id])).single()
+    async def committed_values(self, group_id: str, *, is_stable: bool = False) -> dict[TopicPartition, dict[str, int]]:
+        """The named numbers in the metadata of a group's committed offsets. With `is_stable`, this waits for open transactions."""
+        call = FetchOffsets(is_stable=is_stable)
+        offsets = (await self.admin.requester.ask(call, [group_id], Deadline.after(self.timeout_s))).single()
         return {partition: decode_offset_metadata(offset.metadata or "")[1] for partition, offset in offsets.items()}
 
     async def member_client_ids(self, group_id: str) -> list[str]:

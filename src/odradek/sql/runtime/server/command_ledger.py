@@ -107,7 +107,7 @@ class CommandLedger:
 
 def _definitions(state: State) -> list[tuple[str, Mapping[str, object]]]:
     catalog = state.catalog
-    relations = (catalog.sources, catalog.plain_views, catalog.parents, state.source_owners, state.left_faults)
+    relations = (catalog.sources, catalog.plain_views, catalog.parents, state.source_owners)
     return [
         *(("relation", values) for values in relations),
         ("query", state.deployments),

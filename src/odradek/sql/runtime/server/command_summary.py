@@ -33,6 +33,7 @@ from odradek.sql.engines.adhoc.raw_records import records_at
 from odradek.sql.errors import SqlError
 from odradek.sql.runtime.server.cluster import Cluster
 from odradek.sql.runtime.server.command_ledger import CommandLedger, Entry
+from odradek.sql.runtime.server.left_faults import Ending, LeftFaults, Leftovers
 from odradek.sql.runtime.server.retired_ids import RetiredIds
 from odradek.sql.runtime.server.settings import INTERNAL_PREFIX
 from odradek.sql.runtime.server.state import CommandRecord, Outcome, State, decode_record
@@ -67,6 +68,8 @@ class Summary(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     retired: dict[str, bool]
     view_names: list[str]
     origins: dict[str, frozenset[str]]
+    left_faults: dict[str, LeftFaults] = {}
+    endings: dict[str, Ending] = {}
     statuses: Statuses
 
     def prepared(self, state: State, record: CommandRecord) -> State:
@@ -75,7 +78,8 @@ class Summary(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     def completed(self, state: State) -> State:
         """Add what the omitted commands have left to the state after the needed ones."""
-        return replace(state, command_count=self.command_count, retired=self.retired, origins=self.origins)
+        leftovers = Leftovers(self.left_faults, self.endings)
+        return replace(state, command_count=self.command_count, retired=self.retired, origins=self.origins, leftovers=leftovers)
 
 
 class Replayed(NamedTuple):
@@ -186,6 +190,8 @@ class CommandSummaries:
             retired={application_id: has_subjects for application_id, has_subjects in state.retired.items() if application_id in kept},
             view_names=sorted(self.retired_ids.view_names),
             origins=live_origins(state.origins, {*topics, *(source.topic for source in state.catalog.sources.values())}, self._log_topic),
+            left_faults={topic: faults for topic, faults in state.leftovers.faults.items() if topic in topics},
+            endings={application_id: ending for application_id, ending in state.leftovers.endings.items() if application_id in kept},
             statuses=replayed.statuses,
         )
 
@@ -211,7 +217,7 @@ class CommandSummaries:
 def definitions_of(state: State) -> State:
     """The part of a state that only the needed commands build. A terminated query's statement stays until some later command."""
     statements = {key: value for key, value in state.statements.items() if state.catalog.noun(key[1]) or key[1] in state.deployments}
-    return replace(state, command_count=0, retired={}, origins={}, statements=statements)
+    return replace(state, command_count=0, retired={}, origins={}, leftovers=Leftovers(), statements=statements)
 
 
 def live_origins(origins: Mapping[str, frozenset[str]], topics: Collection[str], log_topic: str) -> dict[str, frozenset[str]]:

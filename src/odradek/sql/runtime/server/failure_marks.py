@@ -11,14 +11,14 @@ from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
 from odradek.sql.engines.streaming.processing_log import ProcessingFailure
+from odradek.sql.engines.streaming.republishing import MARK_NAME, awaits_repair, can_republish
 from odradek.sql.language.catalog.plan import Aggregate, Filter, Project, Read, Step, Write
 from odradek.sql.language.catalog.skips import SkipSubject
 from odradek.sql.runtime.ddl.view_query import ViewQueryPlan
 from odradek.sql.runtime.server.state import Deployment
 from odradek.sql.sqlstates import OUT_OF_RANGE
 
-MARK_NAME: Final = "sql:failed"
-# The same mark under this name shows that a window or a join has dropped a late record.
+# The mark of `MARK_NAME` under this name shows that a window or a join has dropped a late record.
 LATE_MARK_NAME: Final = "sql:late"
 # The same mark under this name shows a failure that no replacement repairs.
 LOST_MARK_NAME: Final = "sql:lost"
@@ -27,14 +27,18 @@ LOST_MARK_NAME: Final = "sql:lost"
 class FailureMark(NamedTuple):
     group: str
     value: int
-    is_table: bool
+    # Whether a replacement writes the rows again.
+    is_rewritten: bool
 
     def is_in(self, committed: Iterable[Mapping[str, int]]) -> bool:
-        """`committed` has the values of each partition's offset metadata. A stream never writes its rows again."""
+        """`committed` has the values of each partition's offset metadata."""
         for values in committed:
-            if LOST_MARK_NAME in values or (MARK_NAME in values and (values[MARK_NAME] == self.value or not self.is_table)):
+            if LOST_MARK_NAME in values or (MARK_NAME in values and (values[MARK_NAME] == self.value or not self.is_rewritten)):
                 return True
         return False
+
+    def awaits_repair(self, committed: Iterable[Mapping[str, int]]) -> bool:
+        return any(awaits_repair(values, self.value) for values in committed)
 
 
 def failure_mark(deployment: Deployment) -> FailureMark | None:
@@ -43,7 +47,7 @@ def failure_mark(deployment: Deployment) -> FailureMark | None:
     # An edited statement of a headless server keeps its number.
     definition = f"{deployment.record.number} {deployment.record.statement}"
     value = zlib.crc32(definition.encode(errors="replace"))
-    return FailureMark(deployment.application_id, value, deployment.query.plan.root.shape.is_table)
+    return FailureMark(deployment.application_id, value, can_republish(deployment.query.plan.root))
 
 
 def is_repairable(failure: ProcessingFailure, root: Step) -> bool:

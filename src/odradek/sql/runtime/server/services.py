@@ -29,6 +29,7 @@ from odradek.sql.runtime.server.command_log import CommandLog
 from odradek.sql.runtime.server.command_summary import CommandSummaries, Replayed, Statuses, Summary
 from odradek.sql.runtime.server.errors import Unavailable
 from odradek.sql.runtime.server.failure_marks import failure_mark
+from odradek.sql.runtime.server.left_faults import UnsettledEndings
 from odradek.sql.runtime.server.owner_registry import OwnerRegistry
 from odradek.sql.runtime.server.plan_archive import PlanArchive
 from odradek.sql.runtime.server.processing_log import ProcessingLog
@@ -93,6 +94,7 @@ class Services:
             raise SettingError(f"the functions cannot be loaded: {error}") from error
         self.reset()
         self.on_written = on_written
+        self.unsettled_endings = UnsettledEndings()
         # Takes a query id. The engine sets this once it has its queries.
         self.view_health: Callable[[str], Coroutine[Any, Any, ViewHealth]]
         # The identity of a source's database, or an empty text. The engine sets this too.

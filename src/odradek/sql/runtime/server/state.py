@@ -40,7 +40,7 @@ from odradek.sql.runtime.ddl.replacement_rules import outgrown_sources
 from odradek.sql.runtime.ddl.replacing import switched
 from odradek.sql.runtime.ddl.sink_commands import SINK_STATEMENTS, plan_sink_statement
 from odradek.sql.runtime.ddl.view_query import view_plan_of
-from odradek.sql.runtime.server.left_faults import LeftFaults, remaining, with_recorded
+from odradek.sql.runtime.server.left_faults import Leftovers
 from odradek.sql.runtime.server.other_readers import with_detached
 
 RECORD_VERSION: Final = 1
@@ -156,8 +156,7 @@ class State:
     origins: Mapping[str, frozenset[str]] = field(default_factory=dict)
     # What last defined each ("relation", name), and each ("query", id) of INSERT INTO. The tree has the custom types of that time.
     statements: Mapping[tuple[str, str], tuple[Statement, CommandRecord]] = field(default_factory=dict)
-    # By the name of a stream or table.
-    left_faults: Mapping[str, LeftFaults] = field(default_factory=dict)
+    leftovers: Leftovers = field(default_factory=Leftovers)
     command_count: int = 0
     is_terminated: bool = False
 
@@ -165,6 +164,15 @@ class State:
     def replacements(self) -> dict[str | None, Deployment]:
         """The pending replacements, by the name of their view."""
         return {one.query.sink: one for one in self.deployments.values() if one.phase != "LIVE"}
+
+    @cached_property
+    def writers_by_topic(self) -> dict[str, list[PersistentQuery]]:
+        """The queries that write each topic, without views and the queries that have stopped for good."""
+        found: dict[str, list[PersistentQuery]] = {}
+        for query in self.catalog.queries.values():
+            if query.kind in ("CREATE_AS", "INSERT") and not query.problem and query.sink in self.catalog.sources:
+                found.setdefault(written_topic(query, self.catalog), []).append(query)
+        return found
 
     def phase_of(self, view: str | None) -> Phase:
         return self.replacements[view].phase if view in self.replacements else "LIVE"
@@ -224,8 +232,8 @@ def decide(
 ) -> Outcome:
     """Plan a statement. Without `facts`, this reads the registry and the topics. Raises SqlError."""
     state = replace(state, command_count=state.command_count + 1)
+    state = replace(state, leftovers=state.leftovers.with_recorded(record.facts))
     if isinstance(statement, ControlQuery):
-        state = replace(state, left_faults=with_recorded(state.left_faults, record.facts))
         return _control(state, statement, record.query_ids)
     if isinstance(statement, TransferOwner):
         return _transfer(state, statement, record.owner)
@@ -241,7 +249,8 @@ def decide(
     query, state = command.start, _with_provenance(state, command, record.owner)
     state = replace(_without(state, [one for one in command.stop if query is None or one != query.id]), catalog=command.catalog)
     state = _with_statement(state, command, statement, record)
-    state = replace(state, left_faults=remaining(state.left_faults, state.catalog))
+    leftovers = state.leftovers if command.create_topic is None else state.leftovers.without_topic(command.create_topic.name)
+    state = replace(state, leftovers=leftovers.remaining(state.catalog))
     if command.renamed is not None:
         state = _with_current_queries(state)
     if query is not None:

@@ -399,8 +399,7 @@ class Writer:
                     audit_transfer(change.permissions, state, outcome.state)
                 else:
                     audit_change(change.permissions, state, outcome)
-                if isinstance(change.statement, ControlQuery):
-                    record = await with_left_faults(services, record, state, outcome.state)
+                record, outcome = await with_left_faults(services, record, state, outcome)
                 warnings = await self._delete_connectors(state, outcome.state, change)
                 await append.send(outcome.command_id, msgspec.json.encode(record))
                 warnings += await perform(services, state, outcome, change)

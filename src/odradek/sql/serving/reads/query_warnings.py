@@ -24,10 +24,11 @@ from odradek.sql.runtime.ddl.view_query import view_plan_of
 from odradek.sql.runtime.running.circuit_runner import CircuitRunner
 from odradek.sql.runtime.running.persistent import PersistentQueries
 from odradek.sql.runtime.running.runner import QueryRunner
-from odradek.sql.runtime.server.feeders import left_faults_of
+from odradek.sql.runtime.server.feeders import feeding_topics, left_faults_of
 from odradek.sql.runtime.server.left_faults import describe_faults
 from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.state import Deployment
+from odradek.sql.runtime.server.termination import settle
 from odradek.sql.runtime.server.visibility import reads_all, sees_query
 from odradek.streams.errors import StreamsError
 from odradek.web.access.caller import Caller
@@ -38,6 +39,12 @@ _AGE_S_MAX: Final = 1.0
 _EARLY_REFRESH_S: Final = 0.4
 # How long a read waits for a view that is over its staleness limit.
 _STALE_WAIT_S: Final = 10.0
+# How long a read waits for a terminated query to stop.
+_ENDING_WAIT_S: Final = 5.0
+_UNSETTLED: Final = (
+    "A terminated query that has fed the result has not stopped on every server, or its group cannot be read, so its last errors are "
+    "unknown. Repeat the statement later: a server that is down leaves the group after session.timeout.ms."
+)
 _HIDDEN: Final = "The result may be incomplete or outdated: a query that feeds it {}. Its owner sees the reason in SHOW QUERIES."
 _HIDDEN_SOURCE: Final = "The result may be incomplete or outdated: a topic that feeds it is behind its database. Ask the owner of the view."
 _HIDDEN_LEFT: Final = "The result is incomplete: a terminated query that fed it had errors. Its owner sees the reason in DESCRIBE."
@@ -74,6 +81,11 @@ class QueryWarnings:
 
     async def refresh(self, sources: Sequence[str], *, force: bool = False) -> None:
         """Call this before `of_sources` and `faults`."""
+        if unsettled := self._unsettled(sources):
+            with suppress(ClientError, SqlError, TimeoutError):
+                async with asyncio.timeout(_ENDING_WAIT_S):
+                    for application_id in unsettled:
+                        await settle(self._services, application_id)
         for query_id in self._feeding(sources):
             if force or self._now_s() >= self._due_s.get(query_id, 0):
                 self._due_s[query_id] = self._now_s() + _AGE_S_MAX
@@ -136,7 +148,7 @@ class QueryWarnings:
 
     def evidence(self, source: str) -> list[object] | None:
         """What the findings about a source derive from, other than the catalog. None if a read has to wait for some of it."""
-        if left_faults_of(self._services.state, (source,)):
+        if left_faults_of(self._services.state, (source,)) or self._unsettled((source,)):
             return None
         origins = self._origins_of((source,))
         found: list[object] = [self._health.findings(origin) for origin in origins]
@@ -326,11 +338,20 @@ class QueryWarnings:
 
     def _left(self, sources: Sequence[str], caller: Caller) -> list[str]:
         """What terminated queries have left. The details name the result and its inputs."""
-        state, found = self._services.state, []
-        for name, faults in left_faults_of(state, sources).items():
-            topics = [state.catalog.sources[name].topic, *(span.subject.topic for span in faults.spans)]
-            found += describe_faults(name, faults) if not caller.has_acls or reads_all(caller, topics) else [_HIDDEN_LEFT]
+        state = self._services.state
+        found = [_UNSETTLED] if self._unsettled(sources) else []
+        for topic, faults in left_faults_of(state, sources).items():
+            is_shown = not caller.has_acls or reads_all(caller, [topic, *(span.subject.topic for span in faults.spans)])
+            found += describe_faults(feeding_topics(state, sources)[topic], faults) if is_shown else [_HIDDEN_LEFT]
         return found
+
+    def _unsettled(self, sources: Sequence[str]) -> list[str]:
+        """The application ids of the ended queries that have fed these sources, and whose last faults may be unknown."""
+        state = self._services.state
+        if not (endings := self._services.unsettled_endings.among(state.leftovers.endings)):
+            return []
+        topics = feeding_topics(state, sources)
+        return [application_id for application_id, ending in endings.items() if ending.topic in topics]
 
     def _known(self, query_id: str) -> list[str]:
         state = self._services.state
