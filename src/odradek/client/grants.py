@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
@@ -21,18 +21,22 @@ class DenialWithAdvice(BrokerError):
     """A denial whose message already has the command that grants the ACLs."""
 
 
-def is_denial(error: BaseException) -> bool:
-    """Whether a missing ACL of a topic or a group has caused `error`."""
+def is_denial(error: BaseException, codes: Collection[int] = _DENIALS) -> bool:
+    """Whether a missing ACL has caused `error`. By default, that is an ACL of a topic or a group."""
     cause: BaseException | None = error
     while cause is not None:
-        if isinstance(cause, BrokerError) and cause.code in _DENIALS:
+        if isinstance(cause, BrokerError) and cause.code in codes:
             return True
         cause = cause.__cause__
     return False
 
 
-def grant_advice(settings: Mapping[str, object], grants: Iterable[Grant]) -> str:
+def grant_command(settings: Mapping[str, object], grants: Iterable[Grant]) -> str:
     """The command has USER unless the SASL settings name the user."""
     user = str(settings.get("sasl.username") or "USER")
     words = [word for grant in dict.fromkeys(grants) for word in grant]
-    return f"an administrator can grant the ACLs with `{shlex.join(['odradek', 'acl', 'create', '--user', user, *words])}`"
+    return shlex.join(["odradek", "acl", "create", "--user", user, *words])
+
+
+def grant_advice(settings: Mapping[str, object], grants: Iterable[Grant]) -> str:
+    return f"an administrator can grant the ACLs with `{grant_command(settings, grants)}`"

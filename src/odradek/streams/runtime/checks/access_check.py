@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import shlex
 from typing import Final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.client import AclOperation, AdminClient, BrokerError
+from odradek.client.grants import Grant, grant_command, is_denial
 from odradek.streams.errors import AccessDenied
 from odradek.streams.runtime.checks.sink_check import output_topics, table_outputs
 from odradek.streams.settings import StreamsSettings
@@ -39,16 +39,13 @@ def _inputs(topology: Topology) -> set[str]:
 
 def access_denied(error: BaseException, topology: Topology, settings: StreamsSettings) -> AccessDenied | None:
     """Return None unless a denial has caused `error`."""
-    cause: BaseException | None = error
-    while cause is not None:
-        if isinstance(cause, BrokerError) and cause.code in _DENIALS:
-            return AccessDenied(str(error), grant_command(topology, settings))
-        cause = cause.__cause__
-    return None
+    if not is_denial(error, _DENIALS):
+        return None
+    return AccessDenied(str(error), grant_command(settings.admin(""), _needed_grants(topology, settings)))
 
 
-def grant_command(topology: Topology, settings: StreamsSettings) -> str:
-    """The command omits the topics that a pattern or a function selects. It has USER unless SASL settings name the user."""
+def _needed_grants(topology: Topology, settings: StreamsSettings) -> list[Grant]:
+    """They omit the topics that a pattern or a function selects."""
     prefix = f"{settings.application_id}-*"
     grants = [("--read", topic) for topic in sorted(_inputs(topology))]
     grants += [("--describe-configs", topic) for topic in sorted(topology.table_topics())]
@@ -58,5 +55,4 @@ def grant_command(topology: Topology, settings: StreamsSettings) -> str:
     grants.append(("--read", f"group:{settings.application_id}"))
     if settings.is_exactly_once:
         grants.append(("--write", f"transactional-id:{prefix}"))
-    user = str(settings.admin("").get("sasl.username") or "USER")
-    return shlex.join(["odradek", "acl", "create", "--user", user, *(word for grant in grants for word in grant)])
+    return grants
