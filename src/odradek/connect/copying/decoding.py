@@ -53,6 +53,9 @@ class Decoded(NamedTuple):
 class Decoder(ABC):
     """Reads the records of one topic for one shape."""
 
+    # Follows the problem of a record that cannot be decoded.
+    unreadable_remedy = ""
+
     def __init__(self, table: Table) -> None:
         self.table = table
         self._key_getters = list(map(itemgetter, table.key_positions))
@@ -73,6 +76,11 @@ class Decoder(ABC):
         """The keys that fit the table's key columns, including those from before the key schema has changed."""
         keys = _each_or_error(self._keys_in_any_schema, [record for record in records if record.key is not None])
         return [key for key in keys if not isinstance(key, Exception)]
+
+    def undecodable(self, records: Sequence[ConsumerRecord]) -> list[ConsumerRecord]:
+        """A record that only does not fit the copy's columns is not among them."""
+        valued = [record for record in records if record.value is not None]
+        return [record for record, row in zip(valued, _each_or_error(self._rows, valued), strict=True) if isinstance(row, SerdeError)]
 
     def decode(self, records: Sequence[ConsumerRecord]) -> Decoded:
         # A record without a key is no row. A source deletes each key after a TRUNCATE.
@@ -103,7 +111,9 @@ class Decoder(ABC):
         for record, row in zip(records, rows, strict=True):
             key = next(row_keys if type(row) is tuple else other_keys)
             if isinstance(row, Exception):
-                failures.append(Failure(_KEY(record), None if isinstance(key, Exception) else key, _problem(row, record)))
+                failures.append(
+                    Failure(_KEY(record), None if isinstance(key, Exception) else key, _problem(row, record, self.unreadable_remedy))
+                )
             elif not isinstance(key, Exception):
                 changes.append((_KEY(record), key, row))
         return changes
@@ -138,10 +148,10 @@ def read_by_schema(parts: Iterable[tuple[Callable[[Sequence[Any]], Sequence[T]],
     return results
 
 
-def _problem(error: Exception, record: ConsumerRecord) -> str:
+def _problem(error: Exception, record: ConsumerRecord, remedy: str) -> str:
     if isinstance(error, UnfitRecord):
         return str(error)
-    return f"the record at offset {record.offset} of partition {record.partition} cannot be decoded"
+    return f"the record at offset {record.offset} of partition {record.partition} cannot be decoded{remedy}"
 
 
 def hashable_key(key: Key) -> Hashable:

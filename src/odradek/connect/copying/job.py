@@ -88,13 +88,13 @@ class _TableJob:
                 start = self._starts.get(partition, 0)
                 while (offset := self._offsets.get(partition, 0)) < end:
                     (read,) = await self._topics.fetch({partition: range(offset, min(start, end) if offset < start else end)})
-                    count = sum(self._add(records, is_changed=offset >= start) for records in record_lists(read, BATCH_RECORDS))
+                    count = sum([await self._add(records, is_changed=offset >= start) for records in record_lists(read, BATCH_RECORDS)])
                     self._offsets[partition] = next_offset_of(read)
                     is_compacted |= has_gaps(read)
                     yield count
 
-    def _add(self, records: Sequence[ConsumerRecord], *, is_changed: bool) -> int:
-        decoded = self.copy.decoder.decode(records)
+    async def _add(self, records: Sequence[ConsumerRecord], *, is_changed: bool) -> int:
+        decoded, _ = await self.copy.decode(records)
         self.failures.update(decoded.record_keys, [(failure.record_key, failure.problem) for failure in decoded.failures])
         if is_changed:
             self.comparison.add_changed(decoded)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from enum import Enum, auto
 from functools import partial
@@ -20,6 +20,7 @@ from odradek.changes.channels import default_transaction_topic
 from odradek.changes.commits.restarts import latest_timestamp_ms
 from odradek.changes.readability import Reader, TableReport, decide, source_report
 from odradek.changes.rows import TableName
+from odradek.changes.skipped_offsets import SkippedOffsets
 from odradek.changes.view_description import ViewDescription
 from odradek.changes.view_status import ViewCondition, view_warning
 from odradek.client.admin.admin_client import wall_clock_ms
@@ -33,6 +34,7 @@ from odradek.serde.errors import SerdeError
 from odradek.serde.registry_client import RegistryClient
 from odradek.services.upstream.source_topics import SourceTopics, next_offset_of
 from odradek.services.upstream.source_watch import complete_ms_for_ordering, on_present_clock
+from odradek.services.upstream.table_skips import read_skips
 from odradek.services.upstream.view_descriptions import read_view_description
 from odradek.services.upstream.view_heartbeats import ViewHeartbeat, read_view_heartbeat
 
@@ -66,6 +68,8 @@ class Relation(NamedTuple):
     # For a view, the description of its key columns, and the decoder for any such description.
     view_key: ViewDescription | None = None
     view_decoder_for: Callable[[ViewDescription, Shape], Decoder] | None = None
+    # For a table, reads which undecodable records a copy may omit. A view must have every record.
+    read_skips: Callable[[], Awaitable[SkippedOffsets]] | None = None
 
 
 class OwnedCopy(msgspec.Struct, frozen=True):
@@ -215,7 +219,8 @@ class SourceRelations(Relations):
         except (ValueError, SerdeError) as error:
             return relation._replace(readiness=Readiness.BLOCKED, problem=f"{error}. List the column in the source's TEXT COLUMNS")
         problem = problem or _omissions(table, has_children=bool(self._settings.table))
-        return relation._replace(shape=shape, problem=problem, decoder_for=partial(self._decoder, table.topic))
+        skips = partial(read_skips, self._topics.admin, table.topic, topic_id)
+        return relation._replace(shape=shape, problem=problem, decoder_for=partial(self._decoder, table.topic), read_skips=skips)
 
     def _decoder(self, topic: str, shape: Shape) -> Decoder:
         return EventDecoder(self._registry(), topic, shape)

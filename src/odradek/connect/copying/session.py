@@ -115,6 +115,8 @@ class Session:
         self.copies.update(self.relations.by_name)
         if self._unfinished is None:
             await self.copies.open_new(self.relations.by_name, self.relations.identity, retries_blocked=not self._has_job)
+            for copy in self.copies.by_relation.values():
+                await copy.follow_skips()
             if self._is_inspection_due():
                 await self._inspect(checks_log=True)
         self.is_started = True
@@ -146,7 +148,7 @@ class Session:
             state, relation = copy.state, copy.relation
             if copy.lag or copy.is_dirty or self.copies.needs_migration(copy) or relation.readiness is not Readiness.READY:
                 return None
-            if copy.withheld.has_changes or self._checks.delay_warning(copy):
+            if copy.withheld.has_changes or copy.awaits_skips or self._checks.delay_warning(copy):
                 return None
             if not state.is_complete or state.needs_repair or state.has_lost_records or not copy.has_reached(ready_offsets(relation)):
                 return None

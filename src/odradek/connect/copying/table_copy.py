@@ -11,11 +11,13 @@ from odradek.base.identifiers import ZERO_UUID, TopicPartition, Uuid
 from odradek.changes.commits.commit_order import Mark, Offsets
 from odradek.changes.copy_status import CopyPhase
 from odradek.changes.rows import Key, Table
+from odradek.changes.skipped_offsets import NO_SKIPS, SkippedOffsets
 from odradek.client.admin.admin_client import wall_clock_ms
+from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.history.core.position import LogPosition
 from odradek.client.runtime.loop_time import monotonic_ms
 from odradek.connect.copying.comparison import canonical, with_parsed_json
-from odradek.connect.copying.decoding import Change, Decoder, batch_of, hashable_key
+from odradek.connect.copying.decoding import Change, Decoded, Decoder, batch_of, hashable_key
 from odradek.connect.copying.reading import BATCH_RECORDS, Fetched
 from odradek.connect.copying.recent_rows import RecentRows
 from odradek.connect.copying.relations import Readiness, Relation
@@ -31,6 +33,7 @@ LOST_RECORDS: Final = "records of its topic were deleted before the sink had rea
 _RETRY_MS: Final = Backoff(2_000, 30_000)
 # Many rejected rows are retried less often, so that they leave time for the others.
 _RETRY_MS_PER_ROW: Final = 10
+_SKIPS_INTERVAL_MS: Final = 5_000
 
 
 @final
@@ -66,7 +69,7 @@ class TableCopy:
         self._decoder_for: tuple[object, int] | None = None
         self._spellings: Spellings | None = None
         self._uncommitted = UncommittedChanges()
-        self._retry_ms = self._retry_delay_ms = 0
+        self._retry_ms = self._retry_delay_ms = self._skips_due_ms = 0
         withheld.on_rolled_back()
 
     @property
@@ -156,7 +159,9 @@ class TableCopy:
         self.withheld.read_offsets[number] = max(fetched.position.offset, self.withheld.read_offsets.get(number, 0))
         watches_keys = is_partitioned and not self.state.has_key_spellings and can_have_spellings(self.table)
         for records in record_lists(fetched.read, BATCH_RECORDS):
-            decoded = self.decoder.decode(records)
+            decoded, skips = await self.decode(records)
+            if not self.withheld.count:
+                self.withheld.skips = skips
             if watches_keys and has_padded_key(decoded):
                 self.state.has_key_spellings = True
                 self.replay()
@@ -169,6 +174,38 @@ class TableCopy:
         self.positions[fetched.read.partition.partition] = fetched.position
         self.is_dirty = True
         return count
+
+    async def decode(self, records: Sequence[ConsumerRecord]) -> tuple[Decoded, SkippedOffsets]:
+        """Return the decisions that it has followed too. A skipped record does not replace the earlier record of its key."""
+        decoded, read_skips = self.decoder.decode(records), self.relation.read_skips
+        if not decoded.failures or read_skips is None:
+            return decoded, NO_SKIPS
+        skips = await read_skips()
+        covered = [record for record in records if skips.covers(record.partition, record.offset)]
+        if skipped := {record.offset for record in self.decoder.undecodable(covered)}:
+            decoded = self.decoder.decode([record for record in records if record.offset not in skipped])
+        return decoded, skips
+
+    @property
+    def awaits_skips(self) -> bool:
+        """Whether a new decision could cover the record of a withheld key."""
+        return bool(self.withheld.count) and self.relation.read_skips is not None
+
+    async def follow_skips(self) -> None:
+        """After a new decision, check the withheld keys again. The target may lack the earlier record of such a key."""
+        read_skips = self.relation.read_skips
+        if read_skips is None or not self.withheld.count or monotonic_ms() < self._skips_due_ms:
+            return
+        skips, self._skips_due_ms = await read_skips(), monotonic_ms() + _SKIPS_INTERVAL_MS
+        former, self.withheld.skips = self.withheld.skips, skips
+        if skips in (former, NO_SKIPS):
+            return
+        if not self._target.is_readable:
+            self.replay()
+            return
+        self.withheld.clear()
+        self.generation += 1
+        self.state.needs_repair = self.is_dirty = True
 
     async def write(self, changes: Sequence[Change]) -> list[Withheld]:
         """Return the record keys that the target has rejected, with the problem and the change."""

@@ -103,6 +103,8 @@ def missing_values(shape: Shape) -> dict[str, Any]:
 
 @final
 class EventDecoder(Decoder):
+    unreadable_remedy = " (a SELECT of the table prints the statement that skips it)"
+
     def __init__(self, registry: RegistryClient, topic: str, shape: Shape) -> None:
         super().__init__(shape.table)
         self._topic, self._shape = topic, shape

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final, TypeAlias, final
 
 from odradek.changes.rows import Table
+from odradek.changes.skipped_offsets import NO_SKIPS
 from odradek.connect.copying.decoding import Change
 
 # A record key and its problem, with the change if a retry can help.
@@ -42,6 +43,8 @@ class WithheldKeys:
         # The columns of the stored changes, and by partition the offset up to which any session has read.
         self.table: Table | None = None
         self.read_offsets: dict[int, int] = {}
+        # The decisions that did not cover the records of these keys.
+        self.skips = NO_SKIPS
         self._database: sqlite3.Connection | None = None
 
     def update(self, replaced: Iterable[bytes], withheld: Iterable[Withheld]) -> None:

@@ -5,7 +5,8 @@ import re
 import psycopg
 import pytest
 
-from odradek.client.blocking import Producer
+from odradek.client import TopicPartition
+from odradek.client.blocking import Consumer, Producer
 from tests.connect.copying.stack import WAIT_S, running_stack
 from tests.support.database_server import missing_reason
 from tests.support.polling import eventually, wait_until
@@ -81,6 +82,45 @@ def test_sink_of_a_view_waits_for_an_unreadable_record_until_its_omission_is_acc
     send(b"{", b'{"page": "/", "n": 4}')
     await_copy(7)
     stack.sql("DROP STREAM clicks CASCADE")
+
+
+def test_sinks_of_a_table_and_of_its_source_follow_its_skip_decisions(stack):
+    source, *targets = (stack.database("postgresql") for _ in range(3))
+    source.run("CREATE TABLE orders (id int PRIMARY KEY, cents int)", "INSERT INTO orders VALUES (1, 10)")
+    queries, table = ("SELECT id, cents FROM orders",) * 2, f"{source.name}.orders"
+
+    def await_all(sinks, phase, problem=""):
+        for sink, target in zip(sinks, targets, strict=False):
+            sink.await_status(phase, problem)
+            eventually(lambda target=target: target.rows(queries[1]), source.rows(queries[0]), timeout_s=WAIT_S)
+
+    with stack.following(source), Producer(stack.bootstrap) as producer:
+        sinks = [stack.sink(table, targets[0])]
+        await_all(sinks, "streaming")
+        topic = sinks[0].status()["tables"][0]["topic"]
+        with Consumer(stack.bootstrap, {"auto.offset.reset": "earliest"}) as consumer:
+            consumer.assign([TopicPartition(topic, 0)])
+            key = next(iter(consumer)).key
+
+        def send_unreadable():
+            producer.send(topic, b"not an event", key=key)
+            producer.flush()
+
+        send_unreadable()
+        await_all(sinks, "differs", "a SELECT of the table prints the statement that skips it")
+        with pytest.raises(psycopg.Error) as raised:
+            stack.sql(f"SELECT * FROM {table}")
+        stack.sql(re.search(r"ALTER TABLE \S+ SKIP .*?;", str(raised.value))[0])
+        await_all(sinks, "streaming")
+
+        # It reads the row and the skipped record of its key together.
+        sinks.append(stack.sink(source.name, targets[1]))
+        await_all(sinks, "streaming")
+
+        send_unreadable()
+        await_all(sinks, "differs", "cannot be decoded")
+        stack.sql(f"ALTER TABLE {table} SET (ON_ERROR = 'SKIP')")
+        await_all(sinks, "streaming")
 
 
 @pytest.mark.skipif(missing_reason("mariadb") is not None, reason="MariaDB is not installed")

@@ -23,8 +23,6 @@ from odradek.sql.runtime.server.state import Deployment, State
 log = logging.getLogger("odradek.sql")
 
 REFRESH_S: Final = 10.0
-# The brokers delete an offset after offsets.retention.minutes, which is a week on Apache Kafka.
-_REWRITE_MS: Final = 600_000
 _POLL_S: Final = 0.1
 
 
@@ -101,8 +99,7 @@ async def _publish(services: Services, name: str, topic: str) -> bool:
     admin = services.cluster.admin
     stored = await read_stored_description(admin, topic)
     view = services.state.catalog.sources.get(name)
-    is_recent = stored is not None and 0 <= wall_clock_ms() - stored.written_ms < _REWRITE_MS
-    if is_recent and stored is not None and view is not None and stored.description == description_of(view):
+    if stored is not None and stored.is_recent(wall_clock_ms()) and view is not None and stored.document == description_of(view):
         return True
     # The state must be newer than what was read, so that this server never reverts another one's switch.
     await services.commands.catch_up()

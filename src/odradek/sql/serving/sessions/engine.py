@@ -58,6 +58,7 @@ from odradek.sql.runtime.server.settings import (
     READ_ONLY_TOPICS,
     SqlSettings,
 )
+from odradek.sql.runtime.server.sink_skips import SinkSkips
 from odradek.sql.runtime.server.state import Outcome
 from odradek.sql.runtime.server.view_descriptions import REFRESH_S, refresh_descriptions
 from odradek.sql.runtime.server.writer import RUNS_EXACTLY_ONCE, Change, Writer, has_started, perform, plan_change
@@ -143,6 +144,7 @@ class Engine:
             self.catalogs.start(follows_all=self._runs_all)
             if self._runs_all:
                 await stack.enter_async_context(repeating(partial(refresh_descriptions, services), REFRESH_S))
+                await stack.enter_async_context(repeating(SinkSkips(services).refresh, REFRESH_S))
             if is_server and not self.is_headless and not services.state.command_count:
                 await self._create_log_stream()
             stack.callback(services.copies.clear)
