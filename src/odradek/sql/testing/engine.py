@@ -24,6 +24,7 @@ from odradek.sql.language.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.dialect import DIALECT_SETTING, Dialect
 from odradek.sql.language.formats.codecs import Formats
+from odradek.sql.language.formats.double_range import DOUBLE_RANGE
 from odradek.sql.language.formats.registry import MemoryRegistry
 from odradek.sql.language.functions.registry import Functions
 from odradek.sql.language.rows.change_rows import ChangeRows
@@ -206,8 +207,9 @@ class MemoryEngine:
 
     def _start(self, query: PersistentQuery) -> None:
         application_id = f"_confluent-ksql-{self.settings.get('ksql.service.id', 'default_')}query_{query.id}"
+        environment = replace(self.environment, formats=self.formats.with_double_check(DOUBLE_RANGE in query.defaults))
         if isinstance(query.plan, ViewQueryPlan):
-            environment = replace(self.environment, settings=query.settings)
+            environment = replace(environment, settings=query.settings)
             view = replace(query.plan, partitions=1).build(application_id, {}, environment, log=self.failures.append)
             running = self.queries[query.id] = RunningQuery(
                 view, view.app.test(start_time=self.now_ms), query.plan.topics, query.plan.sink.topic, query.plan.view.uses_clock
@@ -217,7 +219,7 @@ class MemoryEngine:
             for record in (record for topic in running.inputs for record in self.topics[topic].records):
                 self.pipe(running, record)
             return
-        runnable = build(query.plan, application_id, {"statestore.cache.max.bytes": 0}, self.environment, log=self.failures.append)
+        runnable = build(query.plan, application_id, {"statestore.cache.max.bytes": 0}, environment, log=self.failures.append)
         driver = runnable.app.test(start_time=self.now_ms)
         # A replaced query continues with its predecessor's state.
         for store, changelog in driver.task.sub_topology.changelogs.items():

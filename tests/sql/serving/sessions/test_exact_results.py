@@ -7,11 +7,13 @@ from decimal import Decimal
 import psycopg
 import pytest
 
+from odradek.sql import connect
 from odradek.sql.engines.adhoc import topics
 from odradek.sql.engines.views.reader import COLUMN_RECORDS_MIN
 from odradek.sql.language.dialect import Dialect
 from odradek.sql.language.types.schema import Column
 from odradek.sql.language.types.sql_types import TIME_US
+from odradek.sql.runtime.ddl import commands
 from odradek.sql.serving.postgres.portal import values_encoder
 from odradek.sql.serving.postgres.wire.messages import PostgresError
 from odradek.sql.serving.reads import running
@@ -43,12 +45,62 @@ def test_long_number_makes_its_column_a_numeric(platform, monkeypatch, long, is_
         assert platform.read(f'SELECT {column} FROM "{platform.topic}" ORDER BY rowoffset') == [(Decimal(text),) for text in texts]
 
 
-@pytest.mark.parametrize("value", [b"1e400", b'"-1e400"'])
-def test_declared_double_rejects_a_number_beyond_its_range(platform, value):
-    platform.send(b'{"n": %s}' % value)
-    platform.sql.execute(f"CREATE STREAM doubles (n float8) WITH (KAFKA_TOPIC = '{platform.topic}', FORMAT = 'JSON')")
+@pytest.mark.parametrize(
+    ("relation", "value_format", "value"),
+    [
+        ("STREAM doubles (n float8)", "JSON", b'{"n": 1e400}'),
+        ("STREAM doubles (n float8)", "JSON", b'{"n": "-1e400"}'),
+        ("STREAM doubles (n float8)", "JSON", b'{"n": 1e-400}'),
+        ("STREAM doubles (n real)", "JSON", b'{"n": "-1E-400"}'),
+        ("STREAM doubles (n float8[])", "JSON", b'{"n": [1, 0.%s1]}' % (b"0" * 400)),
+        ("STREAM doubles (n float8)", "DELIMITED", b"1e-400"),
+        ("STREAM doubles (n float8)", "DELIMITED", b"1e400"),
+        ("TABLE doubles (k text PRIMARY KEY, n float8)", "JSON", b'{"n": 1e-400}'),
+    ],
+    ids=range(8),
+)
+def test_declared_double_rejects_a_number_beyond_its_range(platform, postgres, relation, value_format, value):
+    platform.send(value, key=b"k")
+    platform.sql.execute(f"CREATE {relation} WITH (KAFKA_TOPIC = '{platform.topic}', VALUE_FORMAT = '{value_format}')")
 
-    assert "out of range" in platform.read("SELECT n FROM doubles")
+    with pytest.raises(psycopg.errors.NumericValueOutOfRange, match="out of range for DOUBLE"):
+        postgres.execute("SELECT n FROM doubles")
+
+
+def test_every_reader_rejects_an_underflow_and_reads_zeros(platform, postgres, server):
+    good = b'{"n": 0e-400, "tiny": 5e-324, "id": "0000001e-4001-4000-8000-000000000000", "note": "1e-400", "unused": 1e-400}'
+    platform.send(*[good] * COLUMN_RECORDS_MIN, b'{"n": 1e-400}')
+    columns = "n float8, tiny float8, id text, note text"
+    platform.sql.execute(f"CREATE STREAM doubles ({columns}) WITH (KAFKA_TOPIC = '{platform.topic}', FORMAT = 'JSON')")
+    query = "SELECT count(n) AS n, max(tiny) AS tiny, max(id) AS id, max(length(note)) AS note FROM doubles"
+    platform.create_view("total", query)
+    platform.sql.execute(f"CREATE STREAM copied WITH (KAFKA_TOPIC = '{platform.topic}-copied') AS SELECT n FROM doubles")
+    with connect(server.url, dialect="ksqldb") as ksqldb:
+        assert list(ksqldb.execute("SELECT count(n) FROM doubles")) == [(COLUMN_RECORDS_MIN + 1,)]
+
+    eventually(lambda: "SKIP UNREADABLE" in platform.read("SELECT count(n) FROM copied"), True)
+    with pytest.raises(psycopg.errors.NumericValueOutOfRange):
+        list(postgres.cursor().stream(f"SELECT n FROM doubles EMIT CHANGES LIMIT {COLUMN_RECORDS_MIN + 1}"))
+    assert "out of range" in platform.read(query)
+    assert platform.accept(platform.view("total")) == f"PARTITION 0 OFFSET {COLUMN_RECORDS_MIN}"
+
+    expected = [(COLUMN_RECORDS_MIN, 5e-324, "0000001e-4001-4000-8000-000000000000", 6)]
+    eventually(lambda: (platform.read(query), platform.view("total")), (expected, expected))
+
+
+def test_view_that_was_stored_without_the_range_check_still_reads_zero(platform, monkeypatch):
+    platform.sql.execute(f"CREATE STREAM doubles (n float8) WITH (KAFKA_TOPIC = '{platform.topic}', FORMAT = 'JSON')")
+    with monkeypatch.context() as earlier:
+        earlier.setattr(commands, "has_doubles_as_text", lambda *_: False)
+        platform.create_view("total", "SELECT sum(n) AS n FROM doubles")
+    platform.send(b'{"n": 1e-400}')
+    assert platform.view("total") == [(0.0,)]
+
+
+@pytest.mark.parametrize("cast", ["'1e-400'::float8", "'1e-50'::real", "1e-400::float8", "1e-50::float8::real", "t::float8", "t::real"])
+def test_cast_rejects_an_underflow(postgres, cast):
+    with pytest.raises(psycopg.errors.NumericValueOutOfRange):
+        postgres.execute(f"SELECT {cast} FROM (VALUES ('1e-400')) AS texts (t)")
 
 
 def test_times_with_and_without_an_offset_need_a_declaration(platform):

@@ -28,6 +28,7 @@ from odradek.sql.engines.duck.storage import storage_of
 from odradek.sql.errors import FormatError
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.formats.codecs import Formats
+from odradek.sql.language.formats.double_range import EXTREME_NUMBER
 from odradek.sql.language.rows.source_rows import key_reader
 from odradek.sql.language.types.sql_types import (
     BIGINT,
@@ -65,7 +66,7 @@ def value_decoder(source: Source, used: Collection[str], formats: Formats) -> Va
     fields = {column.name: column.type for column in values if column.name in used}
     written = {name: _written_type(sql_type) for name, sql_type in fields.items()}
     if spec.name == "JSON" and can_decode(written, folds_case=True):
-        return ValueDecoder(list(fields), partial(_decode_json, fields, written))
+        return ValueDecoder(list(fields), partial(_decode_json, fields, written, formats.checks_doubles))
     if spec.name == "AVRO":
         # A query that only counts must still skip unreadable records.
         indexes = [index for index, column in enumerate(values) if column.name in used] or [0]
@@ -88,9 +89,11 @@ def _written_type(sql_type: SqlType) -> SqlType:
     return BIGINT if sql_type == TIMESTAMP else INTEGER if sql_type == DATE else sql_type
 
 
-def _decode_json(fields: Mapping[str, SqlType], written: Mapping[str, SqlType], values: pa.Array) -> list[pa.Array] | None:
+def _decode_json(
+    fields: Mapping[str, SqlType], written: Mapping[str, SqlType], checks_doubles: bool, values: pa.Array
+) -> list[pa.Array] | None:
     arrays = decode_fields(values, written, folds_case=True)
-    if arrays is None:
+    if arrays is None or (checks_doubles and _may_have_underflow(values, arrays)):
         return None
     try:
         return [
@@ -99,6 +102,12 @@ def _decode_json(fields: Mapping[str, SqlType], written: Mapping[str, SqlType], 
         ]
     except pa.ArrowInvalid:
         return None
+
+
+def _may_have_underflow(values: pa.Array, arrays: Sequence[pa.Array]) -> bool:
+    """`decode_fields` declines an overflow itself."""
+    zeros = (values.filter(pc.equal(array, 0.0)) for array in arrays if pa.types.is_floating(array.type))
+    return any(pc.any(pc.match_substring_regex(records, EXTREME_NUMBER)).as_py() for records in zeros if len(records))
 
 
 @final

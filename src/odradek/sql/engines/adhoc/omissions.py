@@ -42,10 +42,10 @@ class Omissions:
     def remedy(self, record: ConsumerRecord) -> str:
         return self._decisions.remedy(record)
 
-    def report(self, record: ConsumerRecord, what: str, reason: str, hint: str = "") -> None:
+    def report(self, record: ConsumerRecord, what: str, reason: str, hint: str = "", *, sqlstate: str | None = None) -> None:
         """Fail or warn because of a record that the scan may not omit."""
         self._run.report_unreadable(
-            self._decisions.subject.sql_name, what, f"{location(record)}: {reason}", hint, remedy=self.remedy(record)
+            self._decisions.subject.sql_name, what, f"{location(record)}: {reason}", hint, remedy=self.remedy(record), sqlstate=sqlstate
         )
 
     @cached_property

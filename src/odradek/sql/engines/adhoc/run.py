@@ -10,7 +10,7 @@ from operator import itemgetter
 from typing import Any, Final, TypeAlias, final
 
 from odradek.sql.errors import LimitExceeded, SqlError
-from odradek.sql.faults import IncompleteResult
+from odradek.sql.faults import INCOMPLETE, IncompleteResult
 from odradek.sql.language.expressions.text_order import NumericTextWarning
 from odradek.sql.language.types.sql_types import Row
 
@@ -92,19 +92,21 @@ class Run:
         message = f"{purpose} needs more than the {self.memory_bytes / (1 << 20):g} MiB of memory that a query may use."
         return LimitExceeded(message, hint=f"{hint} The limit is ksql.query.adhoc.max.bytes.")
 
-    def report_unreadable(self, source: str, what: str, detail: str, hint: str = "", *, remedy: str = "") -> None:
+    def report_unreadable(
+        self, source: str, what: str, detail: str, hint: str = "", *, remedy: str = "", sqlstate: str | None = None
+    ) -> None:
         """Like `report`, but a strict query raises SqlError. Its error also has `remedy`."""
         message = f"A record of {source} cannot be read: {detail[:_DETAIL_LENGTH_MAX].rstrip('.')}."
         if self._is_strict:
             raise SqlError(message, hint="With ksql.query.adhoc.strict=false, the query continues with a warning.")
         advice = f"{hint} {remedy}".strip() or "Correct the record or the declaration."
-        self.check_fault(f"{message} {advice}")
+        self.check_fault(f"{message} {advice}", sqlstate)
         self.report(what, detail, hint)
 
-    def check_fault(self, text: str) -> None:
+    def check_fault(self, text: str, sqlstate: str | None = None) -> None:
         """Raises IncompleteResult, unless the reader accepts a result that is known to be wrong."""
         if self.rejects_faults:
-            raise IncompleteResult(text)
+            raise IncompleteResult(text, sqlstate or INCOMPLETE)
 
     def report_fault(self, text: str) -> None:
         self.check_fault(text)

@@ -27,14 +27,15 @@ from odradek.sql.language.rows.source_rows import source_columns, warning_reader
 from odradek.sql.language.types.schema import Column
 from odradek.sql.language.types.sql_types import Row
 
-OnSkip = Callable[[ConsumerRecord, str], None]
+OnSkip = Callable[[ConsumerRecord, FormatError], None]
+OnAmbiguous = Callable[[ConsumerRecord, str], None]
 
 _RAW_NAMES: Final = {"ROWTIME": "timestamp", "ROWPARTITION": "partition", "ROWOFFSET": "offset"}
 
 
-def stream_decoding(source: Source, used: Sequence[Column], formats: Formats, on_skip: OnSkip, on_ambiguous: OnSkip) -> Decoding:
+def stream_decoding(source: Source, used: Sequence[Column], formats: Formats, on_skip: OnSkip, on_ambiguous: OnAmbiguous) -> Decoding:
     lookups = SchemaLookups(formats)
-    checks = formats.truncates, source.key_format.checks_keys, source.key_format.likely_format
+    checks = formats.truncates, formats.checks_doubles, source.key_format.checks_keys, source.key_format.likely_format
     stream = fingerprint(source.schema, source.key_format, source.value_format, source.window, source.timestamp, *checks)
     return Decoding(
         decode=_StreamDecoder(source, used, lookups.formats, on_skip, on_ambiguous).decode,
@@ -52,7 +53,7 @@ def _bulk_decoder(source: Source, used: Sequence[Column], formats: Formats) -> V
 
 @final
 class _StreamDecoder:
-    def __init__(self, source: Source, used: Sequence[Column], formats: Formats, on_skip: OnSkip, on_ambiguous: OnSkip) -> None:
+    def __init__(self, source: Source, used: Sequence[Column], formats: Formats, on_skip: OnSkip, on_ambiguous: OnAmbiguous) -> None:
         self._source = source
         self._names = {column.name for column in used}
         self._storages = {source_columns(source).index(column): storage_of(column.type) for column in used}
@@ -117,7 +118,7 @@ class _StreamDecoder:
             try:
                 row = read_row(record)
             except FormatError as error:
-                self._on_skip(record, error.message)
+                self._on_skip(record, error)
                 continue
             if row is not None:
                 rows.append(row)

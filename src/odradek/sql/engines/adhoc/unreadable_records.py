@@ -19,10 +19,11 @@ class Unreadable(NamedTuple):
     detail: str
     record_count: int
     remedy: str = ""
+    sqlstate: str | None = None
 
     def report(self, table: str, run: Run) -> None:
         what = f"Records of {table} that cannot be read and were skipped"
-        run.report_unreadable(table, what, self.detail, self.remedy)
+        run.report_unreadable(table, what, self.detail, self.remedy, sqlstate=self.sqlstate)
         if self.record_count > 1:
             run.report(what, self.detail, count=self.record_count - 1)
 
@@ -40,12 +41,13 @@ class UnreadableRecords:
         self._deferred: dict[bytes | None, Unreadable] = {}
         self._others: Unreadable | None = None
 
-    def add(self, record: ConsumerRecord, reason: str) -> bool:
+    def add(self, record: ConsumerRecord, reason: str, sqlstate: str | None = None) -> bool:
         """Return whether the record makes the table wrong."""
         if self._omissions is not None and self._omissions.allows(record):
             return False
         self.count += 1
-        found = Unreadable(f"{location(record)}: {reason}", 1, "" if self._omissions is None else self._omissions.remedy(record))
+        remedy = "" if self._omissions is None else self._omissions.remedy(record)
+        found = Unreadable(f"{location(record)}: {reason}", 1, remedy, sqlstate)
         may_defer = self._run is None or self._run.rejects_faults
         if may_defer and record.key is not None and len(self._deferred) < _DEFERRED_KEYS_MAX:
             self._deferred[record.key] = found

@@ -188,7 +188,8 @@ def _deserialization_handler(
         )
         failure = ProcessingFailure("deserialization", message, causes_of(error.__cause__), record.topic, data, is_key, error.operator)
         position = RecordPosition(record.topic, record.partition, record.offset)
-        log(failure._replace(record=position, label=f"{message}. {unreadable_label(position, error.__cause__)}"))
+        sqlstate = error.__cause__.sqlstate if isinstance(error.__cause__, FormatError) else None
+        log(failure._replace(record=position, sqlstate=sqlstate, label=f"{message}. {unreadable_label(position, error.__cause__)}"))
         return "fail" if must_fail else "continue"
 
     return handle

@@ -20,7 +20,9 @@ from odradek.serde.registered_schema import Schema
 from odradek.sql.errors import FormatError, SqlError
 from odradek.sql.language.dialect import Dialect
 from odradek.sql.language.formats.adaptation import EMBEDDED, MICROSECOND_TIMES, adapter
+from odradek.sql.language.formats.double_range import checking_range, has_doubles_as_text
 from odradek.sql.language.formats.generated_schemas import generated_schema
+from odradek.sql.language.formats.json_coercion import CoercionError
 from odradek.sql.language.formats.json_format import bare_json_reader, decode_json, json_reader, json_writer
 from odradek.sql.language.formats.key_ambiguity import KeyAmbiguity
 from odradek.sql.language.formats.key_checks import FRAME_BYTES, NUMBER_SIZES, check_bare_key, check_json_fields, check_raw_key
@@ -83,13 +85,23 @@ class Reader(Protocol):
 class Formats:
     """Readers and writers raise `FormatError` for a bad record. A `RegistryError` is not the record's fault, and must not skip it."""
 
-    def __init__(self, registry: SchemaRegistry | None = None, *, truncates: bool = False, is_standard: bool = False) -> None:
-        self.is_standard = is_standard
+    def __init__(
+        self, registry: SchemaRegistry | None = None, *, truncates: bool = False, is_standard: bool = False, checks_doubles: bool = False
+    ) -> None:
+        self.is_standard, self.checks_doubles = is_standard, checks_doubles
         self.registry, self.truncates = registry, truncates
 
     def with_arithmetic(self, *, wraps: bool) -> Formats:
         """ksqlDB's arithmetic also cuts off the fraction of a JSON number in an integer column."""
-        return self if wraps == self.truncates else Formats(self.registry, truncates=wraps, is_standard=self.is_standard)
+        if wraps == self.truncates:
+            return self
+        return Formats(self.registry, truncates=wraps, is_standard=self.is_standard, checks_doubles=self.checks_doubles)
+
+    def with_double_check(self, checks_doubles: bool) -> Formats:
+        """With the check, a number in text is unreadable if a DOUBLE would turn it into zero or infinity."""
+        if checks_doubles == self.checks_doubles:
+            return self
+        return Formats(self.registry, truncates=self.truncates, is_standard=self.is_standard, checks_doubles=checks_doubles)
 
     def with_dialect(self, dialect: Dialect) -> Formats:
         """The dialect determines only which types are inferred."""
@@ -148,6 +160,12 @@ class Formats:
 
     def reader(self, spec: FormatSpec, columns: Sequence[Column], topic: str, is_key: bool, used: Collection[str] | None = None) -> Reader:
         """Return the function that converts bytes to a row, or to None if they encode null. Columns that are not `used` may be None."""
+        read = self._reader(spec, columns, topic, is_key, used)
+        if self.checks_doubles and has_doubles_as_text(spec, columns):
+            return checking_range(read, columns, used, partial(_read_error, topic, is_key))
+        return read
+
+    def _reader(self, spec: FormatSpec, columns: Sequence[Column], topic: str, is_key: bool, used: Collection[str] | None) -> Reader:
         assert not spec.is_debezium, "change events need `part_reader`"
         fail = partial(_read_error, topic, is_key)
         if not columns:
@@ -161,11 +179,11 @@ class Formats:
         if spec.name in ("JSON", "JSON_SR"):
             quoted = [replace(one, type=with_leaves(one.type, lambda part: STRING if part in (JSON, JSONB) else part)) for one in columns]
             if quoted != list(columns) and not _embeds_documents(spec):
-                read_texts, parse = self.reader(spec, quoted, topic, is_key, used), _guarded(_row_adapter(quoted, columns), fail)
+                read_texts, parse = self._reader(spec, quoted, topic, is_key, used), _guarded(_row_adapter(quoted, columns), fail)
                 return lambda data, headers=(): parse(read_texts(data, headers))
 
             if spec.name == "JSON_SR" and self._has_durations_of_class(spec, types, topic, is_key):
-                read_texts = self.reader(spec, _with_intervals_as(STRING, columns), topic, is_key, used)
+                read_texts = self._reader(spec, _with_intervals_as(STRING, columns), topic, is_key, used)
                 parse = _guarded(_row_adapter(_with_intervals_as(DURATION_TEXT, columns), columns), fail)
                 return lambda data, headers=(): parse(read_texts(data, headers))
 
@@ -211,7 +229,7 @@ class Formats:
         # A name in upper case matches a field in any case.
         fields = [replace(field, name=field.name.upper()) for field in map(partial(exact_field, spec), columns)]
         used_fields = {field.name for field, column in zip(fields, columns, strict=True) if used is None or column.name in used}
-        read_fields, to_row = self.reader(plain_format(spec), fields, topic, is_key, used_fields), row_conversion(spec, columns)
+        read_fields, to_row = self._reader(plain_format(spec), fields, topic, is_key, used_fields), row_conversion(spec, columns)
         if to_row is None:
             return read_fields
         convert = _guarded(nullable(to_row), partial(_read_error, topic, is_key))
@@ -288,7 +306,8 @@ def _read_error(topic: str, is_key: bool, error: Exception) -> Exception:
     if isinstance(error, SerdeError) and isinstance(error.__cause__, ValueError):
         error = error.__cause__
     reason = "the record is nested too deeply" if isinstance(error, RecursionError) else str(error) or type(error).__name__
-    return FormatError(f"Failed to deserialize {'key' if is_key else 'value'} from topic: {topic}. {reason}")
+    sqlstate = error.sqlstate if isinstance(error, CoercionError) else None
+    return FormatError(f"Failed to deserialize {'key' if is_key else 'value'} from topic: {topic}. {reason}", sqlstate=sqlstate)
 
 
 def _guarded(convert: Callable[..., Any], fail: Callable[[Exception], Exception], *, takes_headers: bool = False) -> Callable[..., Any]:

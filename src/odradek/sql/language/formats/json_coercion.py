@@ -13,26 +13,31 @@ from odradek.sql.language.formats.scalars import INTEGER_RANGES, fit_decimal, in
 from odradek.sql.language.formats.standard_values import from_number
 from odradek.sql.language.functions.standard import documents
 from odradek.sql.language.types.sql_types import JSON, JSONB, STANDARD_TYPES, ArrayType, DecimalType, MapType, SqlType, StructType
+from odradek.sql.sqlstates import OUT_OF_RANGE
 from odradek.values.conversion import Convert
 from odradek.values.json_schema import UNION_FIELD
 
 # A JSON Schema union becomes a struct with one such field per alternative.
 _UNION_FIELD_NAME: Final = re.compile(rf"(?:{UNION_FIELD}|io\.confluent\.connect\.json\.OneOf\.field\.)[0-9]+", re.IGNORECASE)
 _JSON_KINDS: Final = {bool: "boolean", int: "number", Decimal: "number", str: "string", list: "array", dict: "object"}
+DOUBLE_RANGE_PROBLEM: Final = "the number is out of range for DOUBLE; declare a NUMERIC"
 _encode: Final = msgspec.json.Encoder(decimal_format="number").encode
 
 
 class CoercionError(ValueError):
     """A value does not fit its type. The message has the value's path but not its content, which may be sensitive."""
 
-    def __init__(self, reason: str, path: str) -> None:
+    def __init__(self, reason: str, path: str, sqlstate: str | None = None) -> None:
         super().__init__(f"{reason}, path: ${path}")
         self.reason = reason
         self.path = path
+        self.sqlstate = sqlstate
 
 
 def at_path(error: ValueError, step: str) -> CoercionError:
-    return CoercionError(error.reason, step + error.path) if isinstance(error, CoercionError) else CoercionError(str(error), step)
+    if isinstance(error, CoercionError):
+        return CoercionError(error.reason, step + error.path, error.sqlstate)
+    return CoercionError(str(error), step)
 
 
 def coercion(sql_type: SqlType, truncates: bool) -> Convert:
@@ -79,7 +84,7 @@ def coercion(sql_type: SqlType, truncates: bool) -> Convert:
 def _double(number: float, truncates: bool) -> float:
     """`number` was written as a finite one."""
     if math.isinf(number) and not truncates:
-        raise ValueError("the number is out of range for DOUBLE; declare a NUMERIC, or set ksql.arithmetic=ksqldb")
+        raise CoercionError(f"{DOUBLE_RANGE_PROBLEM}, or set ksql.arithmetic=ksqldb", "", OUT_OF_RANGE)
     return number
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
@@ -19,6 +19,7 @@ from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.catalog.name_cases import check_cases
 from odradek.sql.language.catalog.plan import Aggregate, Join, QueryPlan, Write, first_source
 from odradek.sql.language.dialect import Dialect
+from odradek.sql.language.formats.double_range import DOUBLE_RANGE, has_doubles_as_text
 from odradek.sql.language.syntax.statements import (
     AlterSkips,
     AlterSource,
@@ -87,6 +88,7 @@ def plan_command(
             command.catalog.check_topic_owner(command.start.sink)
         if not isinstance(command.start.plan, ViewQueryPlan):
             known.adopts(PLACED_INPUT, applies=keeps_state(command.start.plan.root))
+        known.adopts(DOUBLE_RANGE, applies=known.dialect.is_standard and _reads_doubles_as_text(command.start.sources, command.catalog))
         defaults = frozenset(known.recorded.get(QUERY_DEFAULTS, ()))
         query = replace(command.start, settings=env.settings, is_exact=EXACT_PLAN in known.recorded, defaults=defaults)
         command = replace(command, catalog=command.catalog.with_query(query), start=query)
@@ -195,6 +197,14 @@ def _create(statement: CreateSource, text: str, catalog: Catalog, facts: Facts, 
         source = with_source_types(source, known_types(source, table, facts), [column.name for column in statement.columns])
         notices += change_notices(source, table, is_standard=facts.functions.dialect.is_standard)
     return Command(catalog.with_source(source), identifier, message, create_topic=topic, start=query, created=source, notices=notices)
+
+
+def _reads_doubles_as_text(names: Iterable[str], catalog: Catalog) -> bool:
+    sources = [catalog.sources[name] for name in names if name in catalog.sources]
+    return any(
+        has_doubles_as_text(source.key_format, source.schema.keys) or has_doubles_as_text(source.value_format, source.schema.values)
+        for source in sources
+    )
 
 
 def _create_as(statement: CreateAsSelect, text: str, catalog: Catalog, facts: Facts, number: int) -> Command:

@@ -184,10 +184,11 @@ class DeclaredSource:
         open_part = partial(partial_reader, source, self._formats)
         return Omissions(decisions, self._run, bounds, self.columns, open_part)
 
-    def _skip(self, omissions: Omissions | None, record: ConsumerRecord, reason: str) -> None:
+    def _skip(self, omissions: Omissions | None, record: ConsumerRecord, error: FormatError) -> None:
         assert omissions is not None, "every stream can skip records"
         if not omissions.allows(record):
-            omissions.report(record, f"Records of {self._source.name} that cannot be read and were skipped", reason)
+            what = f"Records of {self._source.name} that cannot be read and were skipped"
+            omissions.report(record, what, error.message, sqlstate=error.sqlstate)
 
     def skipped_records(self, bounds: Bounds) -> Iterator[list[SkippedRecord]]:
         """Yield the records that a query of all columns cannot read. Call this only if `can_skip` is set."""
@@ -237,7 +238,7 @@ class DeclaredSource:
                     row = read(record)
                     key = hashable(list(_table_key(read_key, record)))
                 except FormatError as error:
-                    unreadable.add(record, error.message)
+                    unreadable.add(record, error.message, error.sqlstate)
                     continue
                 unreadable.replace(record)
                 if row is None and not keeps_tombstones:
