@@ -15,12 +15,12 @@ from odradek.apply.changes import Change, Plan
 from odradek.apply.errors import ApplyError, InvalidFolder
 from odradek.apply.options import Progress
 from odradek.apply.owners import owner_details, transfer_cost
+from odradek.base.sql_labels import sql_label
 from odradek.serde.registered_schema import Schema
 from odradek.sql.client.connection import Connection
 from odradek.sql.client.remote import Remote
 from odradek.sql.errors import SqlError
 from odradek.sql.language.syntax.formatting import string_literal
-from odradek.sql.language.syntax.sql_names import sql_label
 from odradek.sql.serving.folders.messages import Folder, FolderPlan, Footprint, Step
 
 _PROGRESS_S: Final = 2.0

@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
+from odradek.base.sql_labels import sql_label
 from odradek.base.units import age_text
 from odradek.health.connectors import summarize
 from odradek.health.readings import Readings
@@ -38,7 +39,7 @@ async def check_sources(readings: Readings, line: Line) -> None:
         return
     _summarize(line, listed["sources"])
     for source in listed["sources"]:
-        prefixes = f"{source['name']}: ", f"{_label(source['name'])}: "
+        prefixes = f"{source['name']}: ", f"{sql_label(source['name'])}: "
         messages = [warning["message"] for warning in listed.get("warnings", ())]
         warnings = [message[len(prefixes[0]) :] for message in messages if message.startswith(prefixes)]
         reason = source["problem"] or " ".join(warnings)
@@ -107,17 +108,12 @@ def _problems(server: Server, noun: str, entry: Entry, reason: str | None, state
         predicate = "needs attention"
     else:
         return []
-    title = f"{noun} {entry.get('id') or _label(entry['name'])} {predicate}"
+    title = f"{noun} {entry.get('id') or sql_label(entry['name'])} {predicate}"
     return [Problem(level, title, shown_text(reason or ""), ("sql", "-e", statement), url_option(SQL, server), subject)]
 
 
 def _age(seconds: float) -> str:
     return age_text(round(seconds * 1_000))
-
-
-def _label(name: str) -> str:
-    """SQL stores a name without quotes in upper case, and shows it in lower case."""
-    return name.lower() if name.isupper() else name
 
 
 def _identifier(name: str) -> str:

@@ -19,6 +19,7 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple, TypeVar, final
 from urllib.parse import unquote, urlsplit
 
+from odradek.base.sql_headers import OWN_CLIENT_HEADERS
 from odradek.net.http_client import HttpClient, HttpResponse
 from odradek.net.loopback import is_private
 from odradek.web.access.access import basic_authorization
@@ -38,8 +39,6 @@ class ServiceKind(NamedTuple):
 
 REGISTRY: Final = ServiceKind("registry", "The schema registry", ("registry",), ("cluster", "status"))
 CONNECT: Final = ServiceKind("connect", "Connect", ("connect", "run"), ("connect", "list"), "--url")
-# The SQL server gives its own clients the standard dialect, and thus its form of names.
-_OWN_CLIENT_HEADERS: Final = {"x-odradek-catch-up-ms": "0"}
 SQL: Final = ServiceKind("sql", "The SQL server", ("sql", "serve"), ("sql", "-e", "SHOW QUERIES"), "--server")
 CONSOLE: Final = ServiceKind("console", "The console", ("console",), ("cluster", "status"))
 REST: Final = ServiceKind("rest", "The REST proxy", ("rest",), ("cluster", "status"))
@@ -74,7 +73,7 @@ class Server:
         if body is not None:
             method, content = "POST", json.dumps(body).encode()
             headers["Content-Type"] = "application/json"
-            headers |= _OWN_CLIENT_HEADERS
+            headers |= OWN_CLIENT_HEADERS
         client = HttpClient(parts.hostname or "", parts.port, is_tls=parts.scheme == "https", timeout_s=timeout_s, tls=self.tls)
         return await in_daemon_thread(lambda: client.request(method, parts.path.rstrip("/") + target, content, headers))
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, TypeAlias
 
+from odradek.base.sql_labels import sql_label
 from odradek.base.units import duration_text
 from odradek.sql.json_values import type_text
-from odradek.sql.language.syntax.sql_names import sql_label
 from odradek.sql.language.types.schema import Column
 from odradek.sql.language.types.sql_types import STRING
 from odradek.sql.results import Answer

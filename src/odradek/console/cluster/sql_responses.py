@@ -7,11 +7,10 @@ import re
 from collections.abc import AsyncIterator
 from typing import Any, Final
 
+from odradek.base.sql_headers import OWN_CLIENT_HEADERS
 from odradek.console.errors import Failure
 
 # With the second header, an Odradek server adds progress and warnings to the rows. ksqlDB ignores it.
-# With this header, a request has the server's own defaults instead of ksqlDB's.
-OWN_CLIENT_HEADERS: Final = {"x-odradek-catch-up-ms": "0"}
 QUERY_HEADERS: Final = {"Accept": "application/vnd.ksql.v1+json", **OWN_CLIENT_HEADERS}
 LINE_BYTES_MAX: Final = 32 << 20
 

@@ -12,6 +12,7 @@ from dataclasses import replace
 from http import HTTPStatus
 from typing import Any, Final, TypeVar
 
+from odradek.base.sql_labels import sql_label
 from odradek.config.redaction import redacted_text
 from odradek.console.cluster.services import Metric, Service
 from odradek.console.cluster.visibility import Visibility
@@ -20,7 +21,6 @@ from odradek.console.flow.model import DLQ, EXPRESSION_ERROR, LATE_RECORDS, PROC
 from odradek.console.view.formats import counted
 from odradek.health.connectors import connector_condition
 from odradek.health.verdict import Level
-from odradek.sql.language.syntax.sql_names import sql_label
 
 CONCURRENT_REQUESTS_MAX: Final = 8
 ERROR_CHARACTERS_MAX: Final = 300

@@ -15,9 +15,10 @@ from typing import Any, Final
 
 from starlette.responses import Response
 
+from odradek.base.sql_headers import OWN_CLIENT_HEADERS
 from odradek.config.redaction import redacted_text
 from odradek.console.cluster.services import Service
-from odradek.console.cluster.sql_responses import OWN_CLIENT_HEADERS, QUERY_HEADERS, parse_columns, parse_message, response_lines
+from odradek.console.cluster.sql_responses import QUERY_HEADERS, parse_columns, parse_message, response_lines
 from odradek.console.errors import Failure
 from odradek.console.http.page import Change, Page, Routes, command_line
 from odradek.console.http.streaming import Event

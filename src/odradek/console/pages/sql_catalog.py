@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
+from odradek.base.sql_headers import OWN_CLIENT_HEADERS
 from odradek.console.charts.column_types import is_number_type, is_time_type
 from odradek.console.cluster.services import Service
-from odradek.console.cluster.sql_responses import OWN_CLIENT_HEADERS
 from odradek.sql.language.dialect import DIALECT_SETTING, Dialect
 from odradek.toolkit.display.platform_topics import has_state_suffix, is_platform_topic
 

@@ -10,9 +10,9 @@ from typing import Any, Final
 from starlette.responses import Response
 
 from odradek.base.errors import SettingError
+from odradek.base.sql_headers import OWN_CLIENT_HEADERS
 from odradek.changes.database_url import DatabaseUrl, parse_url
 from odradek.changes.source_config import SourceScope
-from odradek.console.cluster.sql_responses import OWN_CLIENT_HEADERS
 from odradek.console.errors import Failure
 from odradek.console.http.page import Change, Page, Routes, command_line, option
 from odradek.console.pages.sql import sql_server, unconfigured

@@ -7,10 +7,11 @@ from typing import Final
 
 from jinja2 import Environment, PackageLoader, StrictUndefined
 
+from odradek.base.sql_labels import sql_label
 from odradek.console.view import formats
 from odradek.console.view.highlighting import highlighted_json
 from odradek.health.group_names import group_label, is_internal_topic
-from odradek.sql.language.syntax.sql_names import sql_label, sql_name, sql_relation
+from odradek.sql.language.syntax.sql_names import sql_name, sql_relation
 
 _ENVIRONMENT: Final = Environment(
     loader=PackageLoader("odradek.console"),

@@ -17,6 +17,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
+from odradek.base.sql_headers import OWN_CLIENT_HEADER
 from odradek.net.default_tls import default_context
 from odradek.net.server_choice import choose_server, split_urls
 from odradek.sql.answers import answer_of
@@ -137,7 +138,7 @@ class Remote:
                 # The connection forgets its socket if the response is the last one.
                 connected = connection.sock
                 connected.settimeout(timeout_s if body is None else None)
-                headers = self._headers | {"X-Odradek-Catch-Up-Ms": str(_CATCH_UP_MS if self._has_changed else 0)}
+                headers = self._headers | {OWN_CLIENT_HEADER: str(_CATCH_UP_MS if self._has_changed else 0)}
                 if self.position:
                     headers[POSITION_HEADER] = self.position
                 target = address.path.rstrip("/") + path

@@ -108,7 +108,7 @@ def test_each_kind_of_relation_gets_its_connector(shop):
     assert (of_source["connection.url"], of_source["connection.password"]) == ("jdbc:postgresql://replica.example:5432/copy", "pw")
     described = [(column.name, column.field, column.type, column.is_key) for column in shop.description(topic).columns]
     assert described == [("inCents", "inCents", "DECIMAL(38, 0)", False), ("note", "note", "STRING", True)]
-    assert list(shop.sinks()["a"].values()) == ["a", topic, SHOWN, "RUNNING", "1.2", None, None]
+    assert list(shop.sinks()["a"].values()) == ["a", topic.lower(), SHOWN, "RUNNING", "1.2", None, None]
 
     assert shop.error("DROP MATERIALIZED VIEW #_totals").startswith("Cannot drop #_totals, because these sinks depend on it: a.")
     assert "#_totals, the sink a, the sink b, the sink c." in shop.error("DROP SOURCE #")

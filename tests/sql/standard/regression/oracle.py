@@ -7,13 +7,14 @@ from typing import NamedTuple
 import psycopg
 from psycopg.pq import TransactionStatus
 
+from odradek.base.sql_labels import unfolded
 from odradek.sql.engines.adhoc.sources import UnknownSource
 from odradek.sql.language.dialect import Dialect
 from odradek.sql.language.functions.standard import text_forms
 from odradek.sql.language.syntax.cursor import stored_name
 from odradek.sql.language.syntax.standard_types import SPELLINGS
 from odradek.sql.language.types.schema import Column
-from odradek.sql.language.types.sql_types import STRING, ArrayType, DecimalType, unfolded
+from odradek.sql.language.types.sql_types import STRING, ArrayType, DecimalType
 
 # The engine declares such a column with the next wider type, so PostgreSQL gets that type too.
 _WIDENED = {r"int2|smallint": "int4", r"float4|real": "float8", r"(bp)?char(acter)?(?! varying)( ?\(\d+\))?": "text"}

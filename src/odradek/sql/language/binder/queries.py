@@ -9,6 +9,7 @@ from functools import partial
 from itertools import count
 from typing import Final, final
 
+from odradek.base.sql_labels import unfolded
 from odradek.changes.source_types import with_database_collation
 from odradek.sql.errors import LimitExceeded, SqlError, nearest
 from odradek.sql.language.binder import row_order, tree
@@ -45,7 +46,7 @@ from odradek.sql.language.syntax.queries import (
     Union,
 )
 from odradek.sql.language.types.schema import Column
-from odradek.sql.language.types.sql_types import INTEGER, STRING, SqlType, has_spellings, unfolded
+from odradek.sql.language.types.sql_types import INTEGER, STRING, SqlType, has_spellings
 from odradek.sql.sqlstates import (
     DUPLICATE_ALIAS,
     INVALID_COLUMN_REFERENCE,

@@ -8,6 +8,7 @@ from dataclasses import replace
 from itertools import count
 from typing import Final, NamedTuple, TypeAlias, final
 
+from odradek.base.sql_labels import unfolded
 from odradek.sql.errors import SqlError
 from odradek.sql.language.binder.from_clause import FromClause
 from odradek.sql.language.binder.names import NamedColumns, Namespace, UnknownColumn, matching
@@ -20,7 +21,7 @@ from odradek.sql.language.syntax.expressions import ColumnRef, Dereference, Expr
 from odradek.sql.language.syntax.json_rows import TO_JSON_FUNCTIONS, json_row
 from odradek.sql.language.syntax.queries import AllColumns, AllFields, AnalyticCall, FrameBound, OrderItem, Over, Select, SelectExpression
 from odradek.sql.language.types.schema import Column
-from odradek.sql.language.types.sql_types import BIGINT, STRING, SqlType, StructType, unfolded
+from odradek.sql.language.types.sql_types import BIGINT, STRING, SqlType, StructType
 from odradek.sql.sqlstates import AMBIGUOUS_COLUMN, INVALID_COLUMN_REFERENCE, WINDOWING_ERROR
 
 # Finds a column of an enclosing SELECT, or raises UnknownColumn.

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import final
 
+from odradek.base.sql_labels import unfolded
 from odradek.sql.errors import NotSupported, SqlError
 from odradek.sql.language.binder import row_order, tree
 from odradek.sql.language.binder.aggregates import bind_aggregate
@@ -29,7 +30,7 @@ from odradek.sql.language.functions.registry import FunctionKind, Functions
 from odradek.sql.language.syntax import queries as ast
 from odradek.sql.language.syntax.expressions import Cast, ColumnRef, Expression, FunctionCall, Literal, children, walk
 from odradek.sql.language.types.schema import Column
-from odradek.sql.language.types.sql_types import STRING, unfolded
+from odradek.sql.language.types.sql_types import STRING
 from odradek.sql.sqlstates import GROUPING_ERROR, INVALID_COLUMN_REFERENCE
 
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from itertools import chain
 from typing import Any, Literal
 
+from odradek.base.sql_labels import unfolded
 from odradek.sql.errors import NeedsOtherStatement, NotFound, Position, SqlError, nearest
 from odradek.sql.language.catalog.databases import DatabaseSource
 from odradek.sql.language.catalog.model import Source
@@ -17,7 +18,7 @@ from odradek.sql.language.dialect import Dialect
 from odradek.sql.language.syntax.formatting import format_query
 from odradek.sql.language.syntax.queries import Query
 from odradek.sql.language.types.schema import Column
-from odradek.sql.language.types.sql_types import SqlType, unfolded
+from odradek.sql.language.types.sql_types import SqlType
 
 
 @dataclass(frozen=True)

@@ -8,12 +8,12 @@ from functools import cached_property
 
 import msgspec
 
+from odradek.base.sql_labels import unfolded
 from odradek.changes.catalog import CatalogCollation, TableIdentity, catalog_topic
 from odradek.changes.channels import barrier_topic, default_transaction_topic
 from odradek.changes.database_url import DatabaseUrl
 from odradek.changes.source_config import WHOLE_DATABASE, SourceScope, followed_schemas, source_config
 from odradek.sql.language.syntax.cursor import stored_name
-from odradek.sql.language.types.sql_types import unfolded
 
 
 class ColumnDefinition(msgspec.Struct, frozen=True, array_like=True):

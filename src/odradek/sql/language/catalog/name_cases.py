@@ -5,6 +5,7 @@ A name may match a table in another case, but only if the database has nothing t
 
 from __future__ import annotations
 
+from odradek.base.sql_labels import unfolded
 from odradek.changes.database_url import POSTGRESQL
 from odradek.sql.errors import NotFound, SqlError
 from odradek.sql.language.catalog.catalog import Catalog
@@ -13,7 +14,6 @@ from odradek.sql.language.syntax.cursor import stored_name
 from odradek.sql.language.syntax.expressions import Node
 from odradek.sql.language.syntax.parameters import nodes_of
 from odradek.sql.language.syntax.queries import SourceRef
-from odradek.sql.language.types.sql_types import unfolded
 
 
 def check_cases(tree: Node, visible: Catalog, whole: Catalog) -> None:

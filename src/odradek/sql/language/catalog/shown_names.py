@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import cached_property
 from typing import Any, Final, final
 
+from odradek.base.sql_labels import unfolded
 from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.catalog import Catalog
 from odradek.sql.language.catalog.model import Source
@@ -19,7 +20,7 @@ from odradek.sql.language.syntax.parameters import nodes_of
 from odradek.sql.language.syntax.queries import AnalyticCall
 from odradek.sql.language.syntax.sql_names import sql_relation
 from odradek.sql.language.syntax.statements import CreateConnector, Describe, DropConnector
-from odradek.sql.language.types.sql_types import StructType, nested_types, unfolded
+from odradek.sql.language.types.sql_types import StructType, nested_types
 
 _PART: Final = re.compile(
     r"""

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from odradek.base.sql_labels import unfolded
 from odradek.changes.source_types import GEOMETRIES, SourceType, sorts_by_code_point
 from odradek.sql.errors import NotSupported, SqlError
 from odradek.sql.language.dialect import COLLATIONS_SETTING
 from odradek.sql.language.functions.source.behaviors import UNPRINTABLE, Behavior, behavior_of
 from odradek.sql.language.functions.standard.source_values import PREFIX
 from odradek.sql.language.syntax.expressions import Cast, ColumnRef, Expression, FunctionCall, Literal, rewrite, walk
-from odradek.sql.language.types.sql_types import INTEGER, STRING, ArrayType, SqlType, unfolded
+from odradek.sql.language.types.sql_types import INTEGER, STRING, ArrayType, SqlType
 
 # A real whose value is the double that prints like it.
 FLOAT4: Final = SourceType("float4")

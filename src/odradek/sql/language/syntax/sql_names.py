@@ -4,12 +4,7 @@ from __future__ import annotations
 
 from odradek.sql.language.syntax.formatting import quoted_if_needed
 from odradek.sql.language.syntax.standard_parser import SESSION_WORDS
-from odradek.sql.language.types.sql_types import backquoted, unfolded
-
-
-def sql_label(name: str) -> str:
-    """The name for display. The table of a database source has a dot after its schema."""
-    return ".".join(map(unfolded, name.split(".", 1)))
+from odradek.sql.language.types.sql_types import backquoted
 
 
 def sql_name(name: str) -> str:

@@ -5,7 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Literal
 
-from odradek.sql.language.types.sql_types import SqlType, backquoted, unfolded
+from odradek.base.sql_labels import unfolded
+from odradek.sql.language.types.sql_types import SqlType, backquoted
 
 
 @dataclass(frozen=True)

@@ -16,6 +16,7 @@ from dataclasses import field as attribute
 from decimal import Decimal
 from typing import Any, ClassVar, Final, NamedTuple, TypeAlias
 
+from odradek.base.sql_labels import unfolded
 from odradek.sql.errors import LimitExceeded, SqlError
 
 MAX_DECIMAL_PRECISION: Final = 1000
@@ -25,11 +26,6 @@ Row: TypeAlias = tuple[Any, ...]
 
 def backquoted(name: str) -> str:
     return "`" + name.replace("`", "``") + "`"
-
-
-def unfolded(name: str) -> str:
-    """Unquoted names are stored in upper case, and PostgreSQL shows them in lower case."""
-    return name.lower() if name == name.upper() else name
 
 
 class _Type:

@@ -6,11 +6,11 @@ import re
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from odradek.base.sql_labels import unfolded
 from odradek.sql.language.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.dialect import Dialect
 from odradek.sql.language.formats.codecs import Formats
-from odradek.sql.language.types.sql_types import unfolded
 
 
 class NewTopic(NamedTuple):

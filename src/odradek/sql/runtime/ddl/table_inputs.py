@@ -9,6 +9,7 @@ import json
 import re
 from typing import Final
 
+from odradek.base.sql_labels import unfolded
 from odradek.sql.engines.streaming.environment import Environment, Facts, TopicHistory, is_true
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import ALLOW_SHRINK_SETTING, INCOMPLETE
@@ -17,7 +18,6 @@ from odradek.sql.language.catalog.model import CREATE_PLAIN_TABLE, Source
 from odradek.sql.language.syntax.queries import Query
 from odradek.sql.language.syntax.sql_names import sql_name
 from odradek.sql.language.syntax.statements import RenameView
-from odradek.sql.language.types.sql_types import unfolded
 from odradek.sql.runtime.ddl.replacing import DBT_BACKUP, describe_loss
 from odradek.sql.runtime.ddl.view_sources import ViewSources
 

@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from odradek.base.sql_labels import unfolded
 from odradek.security.acl import Acl, AclOperation, Permission, ResourceKind
 from odradek.security.authorizer import EVERYBODY
 from odradek.security.sentences import sentence
 from odradek.security.service_authorizer import ServiceAuthorizer
-from odradek.sql.language.types.sql_types import unfolded
 from odradek.sql.runtime.server.permissions import Permissions
 from odradek.sql.runtime.server.state import Outcome, State
 from odradek.web.access.caller import Need, principal_of

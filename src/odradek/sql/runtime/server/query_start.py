@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from typing import Final, final
 
+from odradek.base.sql_labels import sql_label
 from odradek.client import ConsumerRecord
 from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.catalog import Catalog, PersistentQuery
@@ -14,7 +15,6 @@ from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.catalog.plan import Join, Read, Step
 from odradek.sql.language.formats.codecs import Formats
 from odradek.sql.language.rows.source_rows import time_reader
-from odradek.sql.language.syntax.sql_names import sql_label
 from odradek.sql.runtime.server.cluster import Cluster
 
 _POLL_S: Final = 0.05

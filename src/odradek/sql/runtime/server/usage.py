@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
+from odradek.base.sql_labels import sql_label
 from odradek.security.acl import AclOperation, ResourceKind
 from odradek.services.core.usage import COMPACTED, KEEPS_EVERYTHING, Role, Use
 from odradek.sql.language.catalog.databases import DatabaseSource
-from odradek.sql.language.syntax.sql_names import sql_label
 from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.state import Deployment, State, maintained_source
 from odradek.web.access.caller import Caller

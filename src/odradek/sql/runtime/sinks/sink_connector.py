@@ -7,6 +7,7 @@ from typing import Final, NamedTuple, final
 
 import msgspec
 
+from odradek.base.sql_labels import unfolded
 from odradek.changes.copy_config import CopiedSource, CopiedView, copy_config
 from odradek.changes.copy_status import CopyStatus
 from odradek.changes.sink_config import OMITTED_PATH
@@ -14,7 +15,6 @@ from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.catalog import Catalog
 from odradek.sql.language.catalog.sinks import Sink, TargetTables
 from odradek.sql.language.syntax.statements import CreateSink
-from odradek.sql.language.types.sql_types import unfolded
 from odradek.sql.runtime.ddl.sink_commands import fixed_part_error
 from odradek.sql.runtime.ddl.sink_options import target_of
 from odradek.sql.runtime.server.errors import ConnectFailed

@@ -12,6 +12,7 @@ from dataclasses import replace
 from functools import cache, partial
 from typing import Any, TypeVar, final
 
+from odradek.base.sql_labels import sql_label
 from odradek.security.acl import AclOperation
 from odradek.serde.registered_schema import RegisteredSchema, Schema
 from odradek.sql.engines.streaming.environment import Environment, TopicHistory, TopicInfo
@@ -24,7 +25,6 @@ from odradek.sql.language.formats.codecs import Formats
 from odradek.sql.language.formats.registered_formats import FORMAT_NAMES
 from odradek.sql.language.formats.registry import SchemaRegistry
 from odradek.sql.language.formats.spec import FormatSpec
-from odradek.sql.language.syntax.sql_names import sql_label
 from odradek.sql.language.syntax.statements import Statement
 from odradek.sql.language.types import schema as sql_schema
 from odradek.sql.language.types.sql_types import HEADERS_TYPE

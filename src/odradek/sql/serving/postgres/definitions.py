@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from typing import final
 
+from odradek.base.sql_labels import unfolded
 from odradek.sql.engines.adhoc.sources import UnknownSource
 from odradek.sql.language.binder.names import matching
 from odradek.sql.language.syntax import statements as s
 from odradek.sql.language.syntax.parameters import nodes_of
 from odradek.sql.language.syntax.queries import CommonTable, SourceRef
-from odradek.sql.language.types.sql_types import unfolded
 from odradek.sql.results import Answer
 from odradek.sql.serving.postgres.transactions import Transactions
 from odradek.sql.serving.sessions.definitions import DEFERRABLE

@@ -6,9 +6,9 @@ import sqlite3
 import weakref
 from typing import final
 
+from odradek.base.sql_labels import sql_label
 from odradek.sql.engines.streaming.insert_values import InsertRecord
 from odradek.sql.language.catalog.model import Source
-from odradek.sql.language.syntax.sql_names import sql_label
 from odradek.sql.serving.postgres.wire import messages
 from odradek.sql.serving.postgres.wire.messages import PostgresError
 

@@ -12,6 +12,7 @@ from functools import cached_property
 from itertools import pairwise
 from typing import Final, final
 
+from odradek.base.sql_labels import unfolded
 from odradek.changes.database_url import POSTGRESQL
 from odradek.changes.source_types import split_database_collation
 from odradek.sql.errors import Position
@@ -22,7 +23,7 @@ from odradek.sql.language.syntax import cursor, statements
 from odradek.sql.language.syntax.queries import SourceRef
 from odradek.sql.language.syntax.sql_names import sql_name
 from odradek.sql.language.syntax.tokens import StatementText, Token, scan
-from odradek.sql.language.types.sql_types import backquoted, unfolded
+from odradek.sql.language.types.sql_types import backquoted
 from odradek.sql.runtime.server.visibility import uses
 from odradek.sql.serving.postgres.commands import Occurrence, name_occurrences, name_of, stored_name
 from odradek.sql.serving.postgres.home_source import HomeSource

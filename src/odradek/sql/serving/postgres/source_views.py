@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import TypeVar, final
 
+from odradek.base.sql_labels import unfolded
 from odradek.changes.catalog import CatalogView
 from odradek.sql.errors import LimitExceeded, SqlError
 from odradek.sql.language.catalog.model import Source
@@ -18,7 +19,6 @@ from odradek.sql.language.syntax.cursor import stored_name
 from odradek.sql.language.syntax.formatting import string_literal
 from odradek.sql.language.syntax.parameters import nodes_of
 from odradek.sql.language.syntax.queries import Query, SourceRef, Subquery
-from odradek.sql.language.types.sql_types import unfolded
 from odradek.sql.serving.postgres.commands import with_plain_strings
 from odradek.sql.serving.postgres.home_source import HomeSource
 from odradek.sql.serving.postgres.system_catalog.catalog_objects import quoted

@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from typing import Final, final
 
+from odradek.base.sql_labels import unfolded
 from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.model import CREATE_PLAIN_TABLE, Source
 from odradek.sql.language.database_types.labels import reject_differences
@@ -19,7 +20,7 @@ from odradek.sql.language.syntax.formatting import string_literal
 from odradek.sql.language.syntax.statements import CreateAsSelect, QueryStatement
 from odradek.sql.language.syntax.tokens import StatementText, Token, tokenize
 from odradek.sql.language.types.schema import Column
-from odradek.sql.language.types.sql_types import ArrayType, DecimalType, SqlType, backquoted, unfolded
+from odradek.sql.language.types.sql_types import ArrayType, DecimalType, SqlType, backquoted
 from odradek.sql.results import Answer, Rows
 from odradek.sql.runtime.ddl.column_origins import HEADER_SIZE
 from odradek.sql.runtime.ddl.table_inputs import inputs_comment

@@ -6,13 +6,13 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from typing import NamedTuple, final
 
+from odradek.base.sql_labels import unfolded
 from odradek.sql.language.syntax.cursor import Cursor
 from odradek.sql.language.syntax.parameters import nodes_of
 from odradek.sql.language.syntax.queries import CommonTable, Query, SourceRef
 from odradek.sql.language.syntax.statements import QueryStatement, Statement
 from odradek.sql.language.syntax.tokens import MAX_STATEMENT_CHARACTERS, StatementText, tokenize
 from odradek.sql.language.types.schema import Column
-from odradek.sql.language.types.sql_types import unfolded
 from odradek.sql.results import Answer
 from odradek.sql.serving.postgres.commands import stored_name
 from odradek.sql.serving.postgres.wire.messages import DUPLICATE_TABLE, LIMIT_EXCEEDED, NOT_SUPPORTED, PostgresError

@@ -15,6 +15,7 @@ from starlette.types import Receive, Scope, Send
 
 from odradek import __version__
 from odradek.base.prometheus import CONTENT_TYPE, at_hand, exposition
+from odradek.base.sql_headers import OWN_CLIENT_HEADER
 from odradek.client import ClientError
 from odradek.config.value_text import given_text
 from odradek.services.core.usage import USAGE_PATH
@@ -49,8 +50,6 @@ from odradek.sql.serving.subscriptions.readers import Readers
 from odradek.web.access.caller import Need
 from odradek.web.refusal import HttpRefusal
 
-# Odradek's own client sends this header, with the milliseconds for which a pull query should wait for its earlier statements.
-OWN_CLIENT_HEADER: Final = "x-odradek-catch-up-ms"
 # Clients choose features by this version, so it is that of the API and not of Odradek.
 API_VERSION: Final = "8.0.0"
 _PROBES: Final = ("/healthcheck", "/chc/live", "/chc/ready")

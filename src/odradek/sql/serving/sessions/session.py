@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import final
 
+from odradek.base.sql_labels import unfolded
 from odradek.client import BufferFull, Delivery
 from odradek.security.acl import AclOperation
 from odradek.sql.answers import DIALECT_KEY, Entity, answer_of
@@ -29,7 +30,7 @@ from odradek.sql.language.syntax.queries import Query
 from odradek.sql.language.syntax.secrets import masked
 from odradek.sql.language.syntax.tokens import StatementText, split_statements
 from odradek.sql.language.types.schema import Column
-from odradek.sql.language.types.sql_types import SqlType, unfolded
+from odradek.sql.language.types.sql_types import SqlType
 from odradek.sql.results import Answer, Rows
 from odradek.sql.runtime.databases.database_sources import DatabaseSources
 from odradek.sql.runtime.databases.database_status import DatabaseStatus

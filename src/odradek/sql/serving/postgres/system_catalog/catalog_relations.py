@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import Final, NamedTuple, TypeVar, final
 
+from odradek.base.sql_labels import unfolded
 from odradek.changes.structure import ColumnStructure, DataType
 from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.catalog import Catalog
@@ -17,7 +18,6 @@ from odradek.sql.language.rows.source_rows import query_columns
 from odradek.sql.language.syntax.queries import AllColumns, Select, SourceRef
 from odradek.sql.language.syntax.statements import QueryStatement
 from odradek.sql.language.types.schema import Column
-from odradek.sql.language.types.sql_types import unfolded
 from odradek.sql.runtime.server.state import State
 from odradek.sql.serving.postgres.declared_types import DeclaredTypes
 from odradek.sql.serving.postgres.home_source import HomeSource

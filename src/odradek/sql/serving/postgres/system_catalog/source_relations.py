@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import final
 
+from odradek.base.sql_labels import unfolded
 from odradek.changes.catalog import CatalogIndex, CatalogTable, CatalogView
 from odradek.changes.structure import ColumnStructure, ConstraintKind, DataType, Structure
 from odradek.sql.language.catalog.catalog import Catalog
 from odradek.sql.language.catalog.databases import DatabaseSource
-from odradek.sql.language.types.sql_types import unfolded
 from odradek.sql.serving.postgres.home_source import HomeSource
 from odradek.sql.serving.postgres.search_path import SearchPath
 from odradek.sql.serving.postgres.system_catalog.catalog_objects import Index, Key, Oids, Relation, SequenceRelation

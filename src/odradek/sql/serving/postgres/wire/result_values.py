@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from decimal import Decimal
 from typing import Any, Final, NamedTuple
 
+from odradek.base.sql_labels import unfolded
 from odradek.changes.source_types import split_database_collation
 from odradek.changes.structure import DataType
 from odradek.sql.language.dialect import Dialect
@@ -22,7 +23,7 @@ from odradek.sql.language.functions.standard import intervals, text_forms
 from odradek.sql.language.functions.standard.infinite_dates import DAYS_BY_TEXT, TEXT_BY_DAYS, with_infinite
 from odradek.sql.language.functions.standard.timestamps import INFINITY, date_text
 from odradek.sql.language.types.schema import Column
-from odradek.sql.language.types.sql_types import ArrayType, DecimalType, MapType, SqlType, StructType, is_standard_only, unfolded
+from odradek.sql.language.types.sql_types import ArrayType, DecimalType, MapType, SqlType, StructType, is_standard_only
 from odradek.sql.runtime.ddl.column_origins import BPCHAR_OID, FLOAT4_OID, INT2_OID, VARCHAR_OID, numeric_modifier
 from odradek.sql.serving.postgres.wire.messages import sized
 
