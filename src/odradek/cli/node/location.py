@@ -51,11 +51,12 @@ def check_location(nodes: Sequence[Settings], *, is_moved: bool, is_cluster_name
     Raises:
         CommandFailed: a directory is a copy.
     """
-    if any(_has_run(settings) and _has_moved(settings) for settings in nodes):
+    records = [_record_in(Path(metadata_log_directory(settings))) for settings in nodes]
+    if any(_has_run(settings) and record != _record_of(settings) for settings, record in zip(nodes, records, strict=True)):
         # Loads a client and the metadata, which other starts do not need.
         from odradek.cli.node.copy_check import reject_copy
 
-        earlier_place = _earlier_place(Path(metadata_log_directory(nodes[0])))
+        earlier_place = _earlier_place(records[0], Path(metadata_log_directory(nodes[0])))
         reject_copy(nodes, is_cluster_named=is_cluster_named, earlier_place=None if is_moved else earlier_place)
         if earlier_place is not None:
             # A program that copies files does not sync them, and new records are durable only if the earlier files are.
@@ -66,20 +67,20 @@ def add_moved_argument(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--moved", action="store_true", help="the data has moved here; its original will never run")
 
 
-def _earlier_place(directory: Path) -> str | None:
+def _earlier_place(record: _Record, directory: Path) -> str | None:
     """Where the directory last ran, if that was another path, machine or inode. New addresses do not count, because DHCP changes them."""
-    _, has_machine, place = _record_in(directory).location.partition("\nmachine=")
+    _, has_machine, place = record.location.partition("\nmachine=")
     machine, has_path, path = place.removesuffix("\n").partition("\ndirectory=")
     if not has_machine or not has_path:
         return None
     host_name = machine.partition(",")[0]
     is_other_machine = host_name != socket.gethostname() and _has_stable_host_name()
-    is_elsewhere = is_other_machine or path != os.path.realpath(directory) or _has_other_inode(directory)
+    is_elsewhere = is_other_machine or path != os.path.realpath(directory) or _has_other_inode(record, directory)
     return f"{path} on {host_name}" if is_elsewhere else None
 
 
-def _has_other_inode(directory: Path) -> bool:
-    recorded, present = _record_in(directory).inode, _inode_of(directory)
+def _has_other_inode(record: _Record, directory: Path) -> bool:
+    recorded, present = record.inode, _inode_of(directory)
     return bool(recorded and present) and recorded != present
 
 
@@ -113,8 +114,10 @@ def _record_and_call(settings: Settings, on_ready: Callable[[ReadyReport], None]
 
 def has_last_run_here(directory: Path) -> bool:
     """Whether the record in a metadata directory names this machine and this path, whatever the node's addresses were."""
-    recorded = _record_in(directory).location.partition("\n")[2]
-    return recorded in (_place_of(directory, is_local=True), _place_of(directory, is_local=False)) and not _has_other_inode(directory)
+    record = _record_in(directory)
+    place = record.location.partition("\n")[2]
+    is_here = place in (_place_of(directory, is_local=True), _place_of(directory, is_local=False))
+    return is_here and not _has_other_inode(record, directory)
 
 
 def _has_moved(settings: Settings) -> bool:
