@@ -35,7 +35,7 @@ from odradek.client.admin.core.replication_throttle import (
     restored_rates,
 )
 from odradek.client.connection.core.keyed_call import Outcomes
-from odradek.client.errors import BrokerError, ClientError
+from odradek.client.errors import BrokerError, ClientError, UnknownBroker
 from odradek.config.broker.dynamic import REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND
 from odradek.config.resource_type import ConfigSource, ResourceType
 from odradek.reassignment.errors import OperationFailed
@@ -166,7 +166,12 @@ class Throttle:
                 return ["the throttle stays because another running command uses it; that command removes it"]
             self._reload()
             # A broker with stale metadata may not list this command's records.
-            return await self._undo(self._records | await self._stored_records())
+            records = self._records | await self._stored_records()
+            try:
+                return await self._undo(records)
+            except UnknownBroker:
+                # That broker has just been fenced, so the second attempt skips it.
+                return await self._undo(records)
         except ClientError as error:
             if self.is_set or not is_unavailable(error):
                 raise

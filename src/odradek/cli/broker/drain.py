@@ -14,7 +14,7 @@ from odradek.cli.broker.selection import broker_or_machine, selected_brokers
 from odradek.cli.cluster.replica_moves import add_move_arguments, operation_failure, run_operation
 from odradek.cli.common.cluster_command import Report, change
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.admin.replica_layout import cordoned_brokers
+from odradek.client.admin.replica_layout import cordoned_brokers, described_brokers
 from odradek.reassignment.cordons import set_cordon
 from odradek.reassignment.errors import OperationFailed
 from odradek.reassignment.operations import Drain
@@ -44,8 +44,8 @@ def drain(options: argparse.Namespace, leaving: Sequence[int | str], replacement
     async def effect(admin: AdminClient) -> Report:
         replacement_ids = await selected_brokers(admin, replacement)
         operation = Drain(await selected_brokers(admin, leaving), replacement_ids)
-        brokers = (await admin.describe_cluster()).brokers
-        running = [one for one in operation.leaving if one in brokers and not brokers[one].is_fenced]
+        brokers = await described_brokers(admin, await admin.describe_cluster())
+        running = [one for one in operation.leaving if one in brokers.live]
 
         async def cordon() -> None:
             if options.cordon and running:

@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Protocol, final
 
-from odradek.client.admin.requesting import Asking, described_topics
+from odradek.client.admin.requesting import Asking, described_topics, from_every_broker
 from odradek.client.connection.core.cluster import Broker, Cluster
 from odradek.client.connection.core.keyed_call import Outcomes
 
@@ -38,8 +38,7 @@ async def listed_groups(questions: Asking, states: Sequence[str], types: Sequenc
     """All groups, sorted by id, optionally filtered by `states` and `types`."""
     from odradek.client.admin.core.group_listing import ListGroups
 
-    brokers = (await questions.cluster([])).brokers
-    listed = [group for groups in (await questions.each(ListGroups(states, types), brokers)).all().values() for group in groups]
+    listed = [group for groups in (await from_every_broker(questions, ListGroups(states, types))).values() for group in groups]
     stateless = {group.group_id: group.coordinator_id for group in listed if not group.state}
     if stateless:
         from odradek.client.admin.core.group_calls import DescribeStates

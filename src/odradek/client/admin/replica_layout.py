@@ -13,9 +13,10 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.consistent_view import agreeing_view
 from odradek.client.admin.core.cluster_calls import ClusterListing
+from odradek.client.admin.core.log_dir_calls import LogDirectory
 from odradek.client.admin.core.replica_calls import Reassignment
 from odradek.client.connection.core.cluster import Cluster
-from odradek.client.errors import ClientError
+from odradek.client.errors import ClientError, UnknownBroker
 
 if TYPE_CHECKING:
     from odradek.client.admin.admin_client import AdminClient
@@ -40,7 +41,8 @@ async def replica_layout(admin: AdminClient) -> ReplicaLayout:
     """Describe the cluster.
 
     During a reassignment a partition lists both its old and its new replicas. Mistaking that list for its own would raise its replication
-    factor, so the topics are described again if a reassignment finished while they were being read.
+    factor, so the topics are described again if a reassignment finished while they were being read. The same applies if a
+    broker was fenced meanwhile, because its partitions have other leaders then.
 
     Raises:
         ClientError: a request failed, or reassignments kept finishing.
@@ -50,18 +52,26 @@ async def replica_layout(admin: AdminClient) -> ReplicaLayout:
         listing, cluster = await agreeing_view(admin, None)
         reassignments = await admin.reassignments()
         if before.keys() <= reassignments.keys():
-            ongoing = ongoing_moves(reassignments)
-            return ReplicaLayout(listing, cluster, await described_brokers(admin, listing), ongoing, target_replicas(cluster, ongoing))
+            brokers = await described_brokers(admin, listing)
+            if brokers.fenced == _fenced_in(listing):
+                ongoing = ongoing_moves(reassignments)
+                return ReplicaLayout(listing, cluster, brokers, ongoing, target_replicas(cluster, ongoing))
         await asyncio.sleep(PAUSE_S)
     raise ClientError("other reassignments keep changing the replicas; retry when they have finished")
 
 
 async def described_brokers(admin: AdminClient, listing: ClusterListing) -> Brokers:
-    """The brokers of `listing`, with those that are cordoned."""
-    fenced = frozenset(broker_id for broker_id, broker in listing.brokers.items() if broker.is_fenced)
-    cordoned = await cordoned_brokers(admin, listing.brokers.keys() - fenced)
+    """The brokers of `listing`, with those that are cordoned. If a broker has just died, this waits until it is fenced."""
+    fenced = _fenced_in(listing)
+    described = await admin.log_directories.describe(listing.brokers.keys() - fenced, with_replicas=False)
+    fenced |= {broker_id for broker_id, error in described.refused.items() if isinstance(error, UnknownBroker)}
+    cordoned = _cordoned_in(described.done)
     hosts = {broker_id: broker.address.host for broker_id, broker in listing.brokers.items()}
     return Brokers.on_hosts({broker_id: broker.rack for broker_id, broker in listing.brokers.items()}, hosts, fenced, cordoned)
+
+
+def _fenced_in(listing: ClusterListing) -> frozenset[int]:
+    return frozenset(broker_id for broker_id, broker in listing.brokers.items() if broker.is_fenced)
 
 
 async def cordoned_brokers(admin: AdminClient, broker_ids: Collection[int]) -> frozenset[int]:
@@ -70,10 +80,13 @@ async def cordoned_brokers(admin: AdminClient, broker_ids: Collection[int]) -> f
     A broker that does not describe its log directories counts as not cordoned: it may just have failed, and a command that repairs the
     cluster must not depend on it.
     """
-    described = await admin.log_directories.describe(broker_ids, with_replicas=False)
+    return _cordoned_in((await admin.log_directories.describe(broker_ids, with_replicas=False)).done)
+
+
+def _cordoned_in(described: Mapping[int, Mapping[str, LogDirectory]]) -> frozenset[int]:
     return frozenset(
         broker_id
-        for broker_id, directories in described.done.items()
+        for broker_id, directories in described.items()
         if directories and all(one.is_cordoned or one.error is not None for one in directories.values())
     )
 

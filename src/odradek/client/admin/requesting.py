@@ -7,9 +7,11 @@ from typing import Final, Protocol
 
 from odradek.client.connection.core.cluster import Broker, Cluster
 from odradek.client.connection.core.keyed_call import Call, K, Outcomes, V, in_parts
+from odradek.client.errors import UnknownBroker
 
 # A cluster may have more topics than fit into one response.
 TOPICS_PER_REQUEST_MAX: Final = 500
+LISTINGS_MAX: Final = 3
 
 
 class Asking(Protocol):
@@ -24,6 +26,15 @@ class Asking(Protocol):
     async def each_prompt(self, call: Call[K, V], keys: Iterable[K]) -> Outcomes[K, V]: ...
 
     async def one(self, call: Call[K, V], key: K) -> V: ...
+
+
+async def from_every_broker(questions: Asking, call: Call[int, V]) -> dict[int, V]:
+    """The result of each live broker. If one goes down meanwhile, all are queried again, because they have taken over its work."""
+    for _ in range(LISTINGS_MAX):
+        outcomes = await questions.each(call, (await questions.cluster([])).brokers)
+        if not any(isinstance(error, UnknownBroker) for error in outcomes.refused.values()):
+            break
+    return outcomes.all()
 
 
 async def described_topics(questions: Asking, topics: Iterable[str] | None) -> Cluster:

@@ -34,8 +34,8 @@ class Questions:
         return await self._requester.cluster(topics, self._deadline())
 
     async def each(self, call: Call[K, V], keys: Iterable[K]) -> Outcomes[K, V]:
-        """The outcome for each key."""
-        return await self._requester.ask(call, keys, self._deadline())
+        """The outcome for each key. A broker that is down fails only the keys that name it, with `UnknownBroker`."""
+        return await self._requester.ask(call, keys, self._deadline(), waits_for_brokers=False)
 
     async def each_prompt(self, call: Call[K, V], keys: Iterable[K]) -> Outcomes[K, V]:
         """Like `each`, but a broker that does not respond within `PROMPT_S_MAX` fails only its own key."""

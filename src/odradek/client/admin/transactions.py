@@ -23,6 +23,8 @@ from odradek.client.admin.core.transaction_calls import (
     named_as_wanted,
 )
 from odradek.client.admin.operations import Operations
+from odradek.client.admin.requesting import from_every_broker
+from odradek.client.admin.requests import Questions
 from odradek.client.arguments import as_names, as_partition, as_partitions
 from odradek.client.connection.core.keyed_call import Outcomes
 from odradek.client.errors import BrokerError, UnknownBroker
@@ -42,13 +44,11 @@ class TransactionOperations(Operations):
         >>> [one.transactional_id for one in found]
         ['till']
         """
-        deadline = self._deadline()
-        brokers = (await self._requester.cluster([], deadline)).brokers
         call = ListTransactions(wanted)
-        outcomes = await self._requester.ask(call, brokers, deadline)
-        listed = [found for node_id, some in outcomes.all().items() if node_id not in call.unfiltered for found in some]
-        for node_id in call.unfiltered:
-            listed += await self._passing(outcomes.done[node_id], wanted)
+        by_broker = await from_every_broker(Questions(self._requester, self._timeout_s, self._deadline()), call)
+        listed = [found for node_id, some in by_broker.items() if node_id not in call.unfiltered for found in some]
+        for node_id in call.unfiltered & by_broker.keys():
+            listed += await self._passing(by_broker[node_id], wanted)
         if wanted.duration_ms >= 0:
             # Coordinators measure from the start of the last transaction, which may have ended long ago.
             listed = [found for found in listed if found.state in OPEN_STATES]

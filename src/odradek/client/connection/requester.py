@@ -1,8 +1,9 @@
 """Executes calls: finds the brokers, sends the requests, and retries with backoff until all keys are resolved or the deadline passes.
 
-The retry rules are in `core.keyed_call` and the individual calls. This module adds three rules about connections:
+The retry rules are in `core.keyed_call` and the individual calls. This module adds four rules about connections:
 
 - The keys of a broken connection are looked up again.
+- On request, a key that names its broker fails once the cluster no longer lists that broker, as after its fencing.
 - A cluster that was never reached fails fast, because a wrong address is more common than a broker that starts late.
 - A request that any broker can answer is also sent to another broker if the first is silent, since it may have died without closing the
   connection.
@@ -22,7 +23,15 @@ from odradek.client.connection.core.cluster import Cluster, cluster_of
 from odradek.client.connection.core.failover import DIRECT, FENCING_CODES, Route, route_of
 from odradek.client.connection.core.keyed_call import ApiResult, Ask, Call, Findings, K, Lookup, Outcomes, Progress, V
 from odradek.client.connection.node_pool import NodePool
-from odradek.client.errors import BrokerError, ClientError, ConnectionLost, NoBrokersAvailable, OperationTimedOut, UnsupportedByBroker
+from odradek.client.errors import (
+    BrokerError,
+    ClientError,
+    ConnectionLost,
+    NoBrokersAvailable,
+    OperationTimedOut,
+    UnknownBroker,
+    UnsupportedByBroker,
+)
 from odradek.protocol.field_versions import METADATA_ALLOW_AUTO_TOPIC_CREATION_SINCE
 from odradek.protocol.message import Message
 from odradek.protocol.messages.metadata import MetadataRequest, MetadataRequestTopic, MetadataResponse
@@ -36,6 +45,8 @@ SILENCE_S_MAX: Final = 2.0
 ASKED_AT_ONCE_MAX: Final = 3
 # A broker that disconnects this often before ever returning metadata will keep doing so: it requires TLS or SASL.
 HANG_UPS_MAX: Final = 4
+# A broker that has just started gets this many retries to appear in the metadata, which take about 1.5 seconds.
+UNLISTED_RETRIES_MAX: Final = 4
 
 
 @final
@@ -118,8 +129,12 @@ class Requester:
             await self._pause(attempt, deadline, heard)
             attempt += 1
 
-    async def ask(self, call: Call[K, V], keys: Iterable[K], deadline: Deadline, *, is_serial: bool = False) -> Outcomes[K, V]:
+    async def ask(
+        self, call: Call[K, V], keys: Iterable[K], deadline: Deadline, *, is_serial: bool = False, waits_for_brokers: bool = True
+    ) -> Outcomes[K, V]:
         """Run a call and return the outcome for each key. `is_serial` is for requests that conflict if they run concurrently.
+
+        Without `waits_for_brokers`, a key that names a broker which is down fails with `UnknownBroker`.
 
         Raises:
             NoBrokersAvailable: the cluster was never reached.
@@ -133,12 +148,14 @@ class Requester:
             earlier = heard
             heard = await self._look_up(call, progress, deadline) or heard
             is_next_at_once = False
+            unreached: set[int] = set()
             if any(self.pool.broker(node_id) is None for node_id in progress.by_node()):
                 # A key that names its broker needs no lookup, so the broker's address may still be unknown.
                 await self.cluster((), deadline)
             for sent in await send(call, progress, deadline):
                 if isinstance(sent.outcome, ConnectionLost):
                     heard = str(sent.outcome)
+                    unreached.add(sent.node_id)
                     progress.lose(sent.ask.keys)
                     continue
                 api_result = self._read(call, sent)
@@ -151,6 +168,8 @@ class Requester:
                         continue
                 is_next_at_once = is_next_at_once or api_result.is_next_at_once
                 progress.take_result(api_result)
+            if not waits_for_brokers and attempt >= UNLISTED_RETRIES_MAX:
+                await self._fail_unlisted(progress, unreached, deadline)
             if progress.is_finished or is_next_at_once:
                 continue
             if progress.last_code != ErrorCode.NONE:
@@ -165,6 +184,16 @@ class Requester:
                     if route_of(call.lookup, located) is not DIRECT:
                         progress.lose(located)
         return progress.outcomes
+
+    async def _fail_unlisted(self, progress: Progress[K, V], unreached: set[int], deadline: Deadline) -> None:
+        """Fail the keys that only an unreached broker can serve, if the cluster does not list that broker."""
+        stuck = {node_id: keys for node_id, keys in progress.by_node().items() if node_id in unreached}
+        if not stuck or deadline.remaining_s() == 0:
+            return
+        listed = (await self.cluster((), deadline)).brokers
+        for node_id, keys in stuck.items():
+            if node_id not in listed:
+                progress.take_findings(Findings(refused=dict.fromkeys(keys, UnknownBroker(node_id, listed))))
 
     def _read(self, call: Call[K, V], sent: _Sent[K]) -> ApiResult[K, V]:
         if isinstance(sent.outcome, ClientError):

@@ -66,9 +66,8 @@ def test_two_nodes_join_at_the_same_time_and_a_lost_one_is_replaced(tmp_path, ru
         (lost,) = [broker["broker"] for broker in run(first, "broker", "list") if broker["address"].endswith(address[address.index(":") :])]
         process.kill()
         up("replacement", "--join", first)
-        # A drain times out if it still takes the killed broker for a live one.
-        wait_until(lambda: run(first, "cluster", "status")[0]["nodes"][lost - 1]["state"], accept=lambda state: state.startswith("fenced"))
         run(first, "broker", "drain", str(lost), "--yes")
+        wait_until(lambda: run(first, "cluster", "status")[0]["nodes"][lost - 1]["state"], accept=lambda state: state.startswith("fenced"))
         run(first, "broker", "remove", str(lost), "--yes")
         await_redundancy(run, first, sorted({1, 2, 3, 4} - {lost}))
         wait_until(
