@@ -84,6 +84,7 @@ def lay_foundation(
     assignments = DirectoryAssignments(link, node_id, lambda: lifecycle.epoch)
     watch = FollowerWatch(publisher, resources.clock, node_id, settings[setting.REPLICA_LAG_TIME_MAX_MS])
     partitions = PartitionRegistry(node_id, logs, purgatory, configuration.log_configuration, assignments.note, watch.begin)
+    partitions.on_late_change = publisher.repeat_partition
     mutations = MutationQuotas(settings, resources.clock)
     publisher.add(mutations)
     access = _access(settings, publisher)

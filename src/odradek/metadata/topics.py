@@ -154,6 +154,10 @@ class TopicsDelta:
         self._deleted.update((topic.id, topic) for topic in self.before.by_id.values() if topic.id not in image.by_id)
         self._everything = image
 
+    def repeat_partition(self, topic_id: Uuid, index: int) -> None:
+        """Mark an existing partition as changed, with its present registration."""
+        self._topic(topic_id).changed_partitions[index] = self.before.by_id[topic_id].partitions[index]
+
     def replay_topic(self, record: TopicRecord) -> None:
         self._changed[record.topic_id] = TopicDelta(record.name, record.topic_id, None)
         self._id_by_new_name[record.name] = record.topic_id

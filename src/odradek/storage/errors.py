@@ -44,6 +44,14 @@ class NoDescriptors(NoRoom):
     """A file could not be opened because too many are open. The operation had no effect and can be retried."""
 
 
+class EpochsUnwritten(NoRoom):
+    """A flush has made the batches durable, but could not write the leader epochs. So the recovery point stays."""
+
+
+class LogBusy(OdradekError):
+    """A thread is working on the log, which is offline until then. Repeat the operation after `DiskListener.on_steps_ended`."""
+
+
 def shortage(topic_partition: object, directory: str, error: OSError) -> NoRoom:
     """Return the exception for a partition's log that hit the shortage in `error`."""
     if isinstance(error, DiskStalled):

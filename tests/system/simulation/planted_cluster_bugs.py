@@ -201,7 +201,7 @@ def new_leaders_do_not_open_their_epoch() -> Iterator[None]:
 @contextmanager
 def replicas_keep_the_holes_of_power_cuts() -> Iterator[None]:
     """What is missing in the middle of a log is copied from nobody, and missing for consumers when the replica leads."""
-    with patch.object(Partition, "_close_hole", lambda partition: setattr(partition.log, "hole_offset", None)):
+    with patch.object(Partition, "_close_hole", lambda partition, registration: setattr(partition.log, "hole_offset", None)):
         yield
 
 

@@ -118,6 +118,7 @@ class GroupCommit:
     def drive(self, logs: LogDirectories, partitions: PartitionRegistry) -> None:
         """Make the logs that are opened from now on wait for their journals. Rounds run after `start`."""
         self._partitions = partitions
+        logs.on_steps_ended = partitions.on_steps_ended
         for number, journal in enumerate(logs.journals.values()):
             pool = self._disk_pool(journal, f"journal-{number}", 1)
             truncation_pool = self._disk_pool(journal, f"truncation-{number}", TRUNCATION_THREADS)

@@ -34,7 +34,7 @@ from odradek.config.broker.table import (
 from odradek.config.topic.log_configuration import LONG_MAX
 from odradek.storage.directories.checkpoints import Checkpoint
 from odradek.storage.directories.log_directories import LogDirectories
-from odradek.storage.errors import NoRoom
+from odradek.storage.errors import EpochsUnwritten, NoRoom
 from odradek.storage.log.flush_work import FlushWork, run_all
 from odradek.storage.log.log import Log
 from odradek.storage.log.owner import Lease, Work
@@ -187,6 +187,8 @@ class LogHousekeeping:
     async def _flush(self, held: Log, work: FlushWork) -> bool:
         try:
             await asyncio.get_running_loop().run_in_executor(self._pool, work.run)
+        except EpochsUnwritten:
+            return False
         except StorageFailure as error:
             held.flush_failed(error)
             log.error("flush failed", extra={"partition": str(held.topic_partition), "reason": str(error)})
@@ -237,6 +239,9 @@ class LogHousekeeping:
         await self._flush_rolled(shrinking)
         await self._write_checkpoint(Checkpoint.RECOVERY_POINTS)
         reasons = await self._advance_log_starts(shrinking, now_ms)
+        for held in reasons:
+            if held.configuration.remote_storage_enable:
+                await run_in_pool(held.epoch_steps(), self._pool)
         dropped_counts = await self._drop_in_rounds(list(reasons), now_ms)
         for held, count in dropped_counts.items():
             _report_dropped(held, count, reasons[held])

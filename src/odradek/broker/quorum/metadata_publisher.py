@@ -11,6 +11,7 @@ from __future__ import annotations
 import logging
 from typing import Protocol, final
 
+from odradek.base.identifiers import Uuid
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import EMPTY_IMAGE, MetadataImage
 
@@ -56,6 +57,12 @@ class MetadataPublisher:
             return
         for subscriber in self._subscribers:
             self._notify(subscriber, delta, image)
+
+    def repeat_partition(self, topic_id: Uuid, index: int) -> None:
+        """Publish a partition's registration again, because the local replica did not match it the last time."""
+        delta = MetadataDelta(self._image)
+        delta.topics.repeat_partition(topic_id, index)
+        self.publish(delta, self._image)
 
     def _notify(self, subscriber: MetadataSubscriber, delta: MetadataDelta, image: MetadataImage) -> None:
         try:

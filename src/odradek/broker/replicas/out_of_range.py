@@ -21,7 +21,7 @@ log = logging.getLogger(__name__)
 async def reset_to_leader(partition: Partition, leader: int, brokers: BrokerPeers, timeout_s: float) -> bool:
     """Truncate the log so that it ends within the log of `leader`. Return whether the log has changed."""
     before = _state_of(partition)
-    if partition.leader_id != leader:
+    if partition.leader_id != leader or partition.log.is_truncating:
         return False
     leader_end = await _leader_offset(partition, leader, brokers, LATEST_TIMESTAMP, timeout_s)
     leader_start = None if leader_end is None else await _leader_offset(partition, leader, brokers, EARLIEST_TIMESTAMP, timeout_s)

@@ -59,6 +59,7 @@ class Partition:
     """One replica on this node. `registration` is its latest committed state in the metadata."""
 
     __slots__ = (
+        "_first_leader_epoch",
         "_follow_up",
         "_in_sync_count",
         "_in_sync_min",
@@ -113,6 +114,8 @@ class Partition:
         self.log = log
         self.leader_id = NO_LEADER
         self.leader_epoch = NO_LEADER_EPOCH
+        # The epoch of the first registration that was postponed.
+        self._first_leader_epoch = NO_LEADER_EPOCH
         # The log end offset when this node became the leader; -1 on a follower.
         self.leader_epoch_start_offset = -1
         # A log start offset that survives a crash (`log_start_sync`).
@@ -193,13 +196,17 @@ class Partition:
 
         Raises:
             StorageFailure: truncating at a gap, or finishing an earlier truncation, failed; the partition cannot be used.
+            LogBusy: the registration was not applied. Call `postpone`, and apply the latest registration when the log is online again.
         """
         assert registration.leader_epoch >= self.leader_epoch, "the leader epoch of a partition never decreases"
-        if registration.leader in (self.node_id, NO_LEADER) or not self.log.is_truncating:
-            self.log.finish_cut()
+        self.require_whole_log()
         is_new_epoch = registration.leader_epoch > self.leader_epoch
         # Until the controller learns of a restart, this node may still be the leader from its previous incarnation.
-        is_chosen_anew = is_new_epoch and self.registration is not None
+        is_chosen_anew = is_new_epoch and (
+            self.registration is not None or NO_LEADER_EPOCH < self._first_leader_epoch < registration.leader_epoch
+        )
+        if self.log.hole_offset is not None and registration.has_leader and (is_chosen_anew or registration.leader != self.node_id):
+            self._close_hole(registration)
         if is_new_epoch:
             # The new epoch invalidates the snapshot.
             self.is_held = False
@@ -214,8 +221,6 @@ class Partition:
         self._watch_followers(registration, is_new_epoch=is_new_epoch)
         if is_new_epoch:
             self._transaction_guards = None
-        if self.log.hole_offset is not None and self.leader_id != NO_LEADER and (is_chosen_anew or not self.is_leader):
-            self._close_hole()
         if not self.is_leader:
             self.leader_epoch_start_offset = -1
         elif is_new_epoch or self.leader_epoch_start_offset < 0:
@@ -229,19 +234,37 @@ class Partition:
         # Waiting requests may now have the wrong leader or leader epoch.
         self._wake_waiting()
 
-    def _close_hole(self) -> None:
+    def require_whole_log(self) -> None:
+        """Resume an interrupted truncation. Raises as `apply`."""
+        self.log.finish_cut(is_waiting=False)
+        self.log.require_idle()
+
+    def postpone(self, registration: PartitionRegistration) -> None:
+        """`registration` waits for the log. If it ends the present leader epoch, the replica neither leads nor follows until then."""
+        if self._first_leader_epoch == NO_LEADER_EPOCH:
+            self._first_leader_epoch = registration.leader_epoch
+        if registration.leader_epoch > self.leader_epoch:
+            self.is_leader = False
+            self.leader_id = NO_LEADER
+            self.followers = None
+        self._wake_waiting()
+
+    def _close_hole(self, registration: PartitionRegistration) -> None:
         """Handle a gap that a power loss left in the log. A follower truncates to it and refetches from the leader.
 
         Otherwise the gap would be permanent, and visible to clients once this node leads. If this replica is elected after the power loss,
         no other replica has the missing records, unless the log is a copy.
         """
         hole_offset = self.log.hole_offset
-        if (self.is_copy or not self.is_leader) and hole_offset is not None:
-            self.log.truncate_to(hole_offset)
+        is_leader = registration.leader == self.node_id
+        if (self.is_copy or not is_leader) and hole_offset is not None:
+            self.log.truncate_to(hole_offset, is_waiting=False)
+            self.log.require_idle()
         self.log.hole_offset = None
-        if self.is_leader and self.registration is not None and len(self.registration.replicas) > 1:
+        if is_leader and len(registration.replicas) > 1:
             # After another crash, this replica must report the records that it is about to acknowledge.
             self.log.accept_gaps()
+            self.log.require_idle()
 
     def _watch_followers(self, registration: PartitionRegistration, *, is_new_epoch: bool) -> None:
         if not self.is_leader or len(registration.replicas) == 1 or self._follow_up is None:

@@ -12,6 +12,8 @@ exception: a Produce request creates the log that it needs (`create_for_produce`
 
 The partitions of a deleted topic stop serving immediately, but the renaming of their logs is deferred in the same way. A log that
 reuses the name of a removed one is always deferred, until a thread has made that removal durable. Produce requests wait for that.
+
+A registration is postponed while a thread truncates the partition's log. The latest one is applied in the turn in which that ends.
 """
 
 from __future__ import annotations
@@ -35,7 +37,7 @@ from odradek.metadata.image import EMPTY_IMAGE, MetadataImage
 from odradek.metadata.partition_registration import PartitionRegistration
 from odradek.metadata.topics import TopicDelta
 from odradek.storage.directories.log_directory import LogDirectory
-from odradek.storage.errors import NoRoom
+from odradek.storage.errors import LogBusy, NoRoom
 from odradek.storage.log.log import Log
 
 log = logging.getLogger(__name__)
@@ -43,6 +45,7 @@ log = logging.getLogger(__name__)
 # The placeholder ids that the metadata uses while a replica's directory is unknown.
 NO_DIRECTORIES = frozenset({UNASSIGNED_DIRECTORY, MIGRATING_DIRECTORY})
 LOGS_PER_TURN_MAX: Final = 16
+INTERNAL_PREFIX: Final = "__"
 
 
 class LogStore(Protocol):
@@ -93,6 +96,7 @@ class PartitionRegistry:
         "_node_id",
         "_offline",
         "_on_placement",
+        "_postponed",
         "_purgatory",
         "_waiting",
         "before_apply",
@@ -100,6 +104,7 @@ class PartitionRegistry:
         "configurations_count",
         "has_new_withdrawal",
         "on_deferred",
+        "on_late_change",
         "on_offline",
         "undeferred_total",
     )
@@ -134,10 +139,13 @@ class PartitionRegistry:
         self._missing_directories: set[Uuid] = set()
         # Directories that an operator has chosen for replicas that this node does not host yet.
         self.chosen_directories: dict[tuple[str, int], Uuid] = {}
-        # Called before a partition gets a registration, in a cluster that is or was a standby. It may raise StorageFailure.
+        # Called before a partition gets a registration, in a cluster that is or was a standby. It raises as `Partition.apply`.
         self.before_apply: Callable[[Partition, PartitionRegistration], None] | None = None
         # Called with the topic id and index of a partition whose log directory has failed.
         self.on_offline: Callable[[bytes, int], None] | None = None
+        self._postponed: dict[Partition, PartitionRegistration] = {}
+        # Called with the topic id and index of a partition that has got its registration after the other metadata subscribers were called.
+        self.on_late_change: Callable[[Uuid, int], None] | None = None
         # New partitions whose logs `create_deferred` will create, and how many it has handled so far. An entry may have become obsolete.
         self._deferred: deque[tuple[str, int]] = deque()
         self.undeferred_total = 0
@@ -270,6 +278,8 @@ class PartitionRegistry:
                 if name not in configurations:
                     configurations[name] = self._configuration_of(name, self._image)
                 self._add(name, topic.id, index, registration, configurations[name], is_first=False)
+                if name.startswith(INTERNAL_PREFIX):
+                    self._report_late_change(name, index)
         waiting, self._after_creation = self._after_creation, []
         for then in waiting:
             then()
@@ -300,11 +310,17 @@ class PartitionRegistry:
 
     def open_waiting(self) -> None:
         """Retry creating the logs that failed for lack of disk space."""
+        for postponed in list(self._postponed):
+            if not postponed.log.is_truncating:
+                # Another caller has finished the truncation in place.
+                self.on_steps_ended(postponed.topic_partition, None)
         for topic_name, index in sorted(self._waiting):
             topic = self._image.topics.by_name.get(topic_name)
             registration = None if topic is None else topic.partitions.get(index)
             if topic is None or registration is None:
                 self._forget_offline(topic_name, index)
+                continue
+            if self._has_former_log(topic_name, index) and self._defer(topic_name, index):
                 continue
             configuration = self._configuration_of(topic_name, self._image)
             partition = self._open(topic.name, topic.id, index, configuration, registration.directory_of(self._node_id))
@@ -312,14 +328,33 @@ class PartitionRegistry:
                 log.info("partition has disk space again", extra={"partition": str(partition.topic_partition)})
                 self._apply(partition, registration)
 
-    def start_empty(self, partition: Partition) -> None:
-        """Rename the log of a withdrawn replica to `-stray`, and give the replica an empty one.
+    def on_steps_ended(self, name: TopicPartition, failure: StorageFailure | None) -> None:
+        """Threads have finished a truncation of this log, or have failed."""
+        partition = self.get(name.topic, name.partition)
+        if partition is None:
+            return
+        if failure is None and partition.is_leader and partition.is_copy:
+            partition.after_leader_truncation()
+        registration = self._postponed.get(partition)
+        if registration is None:
+            return
+        if failure is not None:
+            self._fail(partition, failure)
+            return
+        self._apply(partition, registration)
+        self._report_late_change(partition.topic, partition.index)
+
+    def _report_late_change(self, topic: str, index: int) -> None:
+        partition = self.get(topic, index)
+        if partition is not None and partition not in self._postponed and self.on_late_change is not None:
+            self.on_late_change(partition.topic_id, index)
+
+    def set_aside(self, partition: Partition) -> None:
+        """Rename the log of a withdrawn replica to `-stray`. Call `start_empty` after `LogDirectories.forget_former_logs`.
 
         Raises:
             StorageFailure: the log could not be renamed, and the replica is offline.
         """
-        registration = partition.registration
-        assert registration is not None
         assert partition.is_withdrawn
         self._remove(partition.topic, partition.index, has_moved=True)
         try:
@@ -327,7 +362,14 @@ class PartitionRegistry:
         except StorageFailure as error:
             self._note_offline(partition.topic, partition.index, str(error))
             raise
-        empty = self._open(partition.topic, partition.topic_id, partition.index, partition.log.configuration, LOST_DIRECTORY)
+
+    def start_empty(self, former: Partition) -> None:
+        """Give the replica of `set_aside` an empty log, unless a metadata update has done that or has removed the replica."""
+        topic = self._image.topics.by_id.get(former.topic_id)
+        registration = None if topic is None else topic.partitions.get(former.index)
+        if registration is None or self._node_id not in registration.replicas or self._has_log(former.topic, former.index):
+            return
+        empty = self._open(former.topic, former.topic_id, former.index, self._configuration_of(former.topic, self._image), LOST_DIRECTORY)
         if empty is not None:
             self._apply(empty, registration)
 
@@ -385,13 +427,16 @@ class PartitionRegistry:
                 self._add(topic.name, topic.id, index, registration, configuration, is_first=is_first)
 
     def _defer(self, topic: str, index: int) -> bool:
-        """Defer a new log if this turn has created enough. Coordinators expect the logs of internal topics along with the image."""
+        """Defer a new log if this turn has created enough. The log of an internal topic is deferred only if it would wait for the disk."""
         on_deferred = self.on_deferred
-        if on_deferred is None or topic.startswith("__") or self._has_log(topic, index):
+        if on_deferred is None or self._has_log(topic, index):
             return False
-        if self._creations_left > 0 and not self._has_former_log(topic, index):
-            self._creations_left -= 1
-            return False
+        if not self._has_former_log(topic, index):
+            if topic.startswith(INTERNAL_PREFIX):
+                return False
+            if self._creations_left > 0:
+                self._creations_left -= 1
+                return False
         self._deferred.append((topic, index))
         on_deferred()
         return True
@@ -494,15 +539,18 @@ class PartitionRegistry:
 
     def _apply(self, partition: Partition, registration: PartitionRegistration) -> None:
         was_leader, epoch_before = partition.is_leader, partition.leader_epoch
+        self._postponed.pop(partition, None)
         try:
             if self.before_apply is not None:
+                partition.require_whole_log()
                 self.before_apply(partition, registration)
             partition.apply(registration)
+        except LogBusy:
+            self._postponed[partition] = registration
+            partition.postpone(registration)
+            return
         except StorageFailure as error:
-            self._remove(partition.topic, partition.index)
-            self._note_offline(partition.topic, partition.index, str(error))
-            if isinstance(error, NoRoom):
-                self._waiting.add((partition.topic, partition.index))
+            self._fail(partition, error)
             return
         self.tell_placement(partition, registration)
         # With 10,000 partitions, building disabled log lines would take 5% of the startup time.
@@ -516,6 +564,12 @@ class PartitionRegistry:
                     "high_watermark": partition.high_watermark,
                 },
             )
+
+    def _fail(self, partition: Partition, error: StorageFailure) -> None:
+        self._remove(partition.topic, partition.index)
+        self._note_offline(partition.topic, partition.index, str(error))
+        if isinstance(error, NoRoom):
+            self._waiting.add((partition.topic, partition.index))
 
     def tell_placement(self, partition: Partition, registration: PartitionRegistration) -> None:
         """Report the log's directory to the controller if the metadata has a different one."""
@@ -572,6 +626,7 @@ class PartitionRegistry:
         partition = self.get(topic, index)
         if partition is not None:
             del self._by_name[topic][index]
+            self._postponed.pop(partition, None)
             self.configurations_count += 1
             if not self._by_name[topic]:
                 del self._by_name[topic], self._by_encoded_name[topic.encode()], self._by_id[partition.topic_id]

@@ -29,6 +29,8 @@ from odradek.metadata.standby_state import STANDBY, standby_state
 from odradek.protocol import standby
 from odradek.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsResponse
 from odradek.standby.log_comparison import Gap, encode_gaps, stored_gaps
+from odradek.storage.files.disk_steps import DiskSteps
+from odradek.storage.files.filesystem import TEMPORARY_SUFFIX
 from odradek.storage.log.log import Log
 
 log = logging.getLogger(__name__)
@@ -42,11 +44,13 @@ _Range = tuple[int, int]
 
 @final
 class AcceptedGaps:
-    """The methods that change the disk raise StorageFailure."""
+    """The methods that change the disk raise StorageFailure, or LogBusy until a thread has synced the change."""
 
     def __init__(self, parts: StandbyParts) -> None:
         self._parts = parts
         self._marked: dict[Partition, set[_Range]] = {}
+        # The markers that this process has written. One that it has only read may not be durable.
+        self._synced: dict[Partition, set[_Range]] = {}
         # The leader epoch in which each gap was last confirmed, and whether its offsets had left the disk then.
         self._confirmed: dict[Gap, tuple[int, bool]] = {}
         # The partitions and offsets of the gaps that have records here. If retention or compaction removes those, that is no loss.
@@ -96,6 +100,7 @@ class AcceptedGaps:
     def _forget_removed(self) -> None:
         by_id = self._parts.partitions.by_id
         self._marked = {marked: ranges for marked, ranges in self._marked.items() if by_id(marked.topic_id, marked.index) is marked}
+        self._synced = {marked: ranges for marked, ranges in self._synced.items() if marked in self._marked}
 
     async def confirm(self, gaps: Iterable[Gap]) -> list[Gap]:
         """Those of `gaps` that are in a log which this broker leads. Another replica, or the remote store, may have kept the records."""
@@ -139,22 +144,30 @@ class AcceptedGaps:
             raise StorageFailure(f"the gap in its log was not recorded in {MARKER}: {error}") from error
 
     def _mark(self, partition: Partition, ranges: set[_Range]) -> None:
+        if self._synced.get(partition) != ranges:
+            partition.log.run_offline(partial(self._write_marker, partition, ranges))
+            partition.log.require_idle()
+
+    def _write_marker(self, partition: Partition, ranges: set[_Range]) -> DiskSteps:
+        filesystem, path = self._parts.logs.filesystem, _path_of(partition)
         content = "".join(f"{first} {end}\n" for first, end in sorted(ranges))
-        self._parts.logs.filesystem.replace(_path_of(partition), content.encode(), sync=True)
-        self._marked[partition] = ranges
+        filesystem.write_bytes(path + TEMPORARY_SUFFIX, content.encode(), sync=False)
+        yield partial(filesystem.fsync, path + TEMPORARY_SUFFIX)
+        filesystem.rename(path + TEMPORARY_SUFFIX, path)
+        yield partial(filesystem.fsync_directory, partition.log.directory)
+        self._marked[partition] = self._synced[partition] = ranges
 
     def on_emptied(self, partition: Partition) -> None:
-        if partition not in self._marked:
-            return
-        try:
-            self._parts.logs.filesystem.unlink(_path_of(partition))
-            self._parts.logs.filesystem.fsync_directory(partition.log.directory)
-        except FileNotFoundError:
-            # The log has moved to another directory.
-            pass
-        except OSError as error:
-            raise StorageFailure(f"{MARKER} was not removed: {error}") from error
-        del self._marked[partition]
+        if partition in self._marked:
+            partition.log.run_offline(partial(self._remove_marker, partition))
+            partition.log.require_idle()
+
+    def _remove_marker(self, partition: Partition) -> DiskSteps:
+        filesystem = self._parts.logs.filesystem
+        filesystem.unlink(_path_of(partition))
+        yield partial(filesystem.fsync_directory, partition.log.directory)
+        self._marked.pop(partition, None)
+        self._synced.pop(partition, None)
 
 
 def _missing_ranges(held: Log, hole_offset: int) -> Iterator[_Range]:

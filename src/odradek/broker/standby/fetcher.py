@@ -114,6 +114,8 @@ class PrimaryFetcher:
         named, forgotten = [], []
         for key in sorted(self._changed):
             copy, leader_epoch = self._assigned.get(key, (None, 0))
+            if copy is not None and copy.partition.log.is_truncating:
+                self._retry_ms[key] = now_ms + INTERVAL_MS_MIN
             if copy is None or not copy.is_active or key in self._retry_ms:
                 if self._sent.pop(key, None) is not None:
                     forgotten.append(ForgottenTopic(topic_id=key[0], partitions=[key[1]]))
@@ -197,7 +199,7 @@ class PrimaryFetcher:
             copy.last_fetched_bytes = len(result.records)
         try:
             if copy.partition.log.is_half_cut:
-                copy.partition.log.finish_cut()
+                copy.partition.log.finish_cut(is_waiting=False)
                 copy.partition.after_leader_truncation()
             elif result.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
                 await self._find_range(copy, leader_epoch)

@@ -88,7 +88,8 @@ class PartitionCopy:
     @property
     def is_active(self) -> bool:
         partition = self.partition
-        is_writable = partition.is_leader and partition.is_copy and (not partition.log.is_offline or partition.log.is_half_cut)
+        is_interrupted = partition.log.is_half_cut and not partition.log.is_truncating
+        is_writable = partition.is_leader and partition.is_copy and (not partition.log.is_offline or is_interrupted)
         return is_writable and not self.is_stopped and self.condition in (UNVERIFIED, COPYING)
 
     @property
@@ -212,8 +213,8 @@ class PartitionCopy:
             return
         self._on_disruption()
         self._resume_offset = 0
-        if held.truncate_to(end_offset):
-            self.partition.last_truncation = (position[0], held.log_end_offset)
+        if held.truncate_to(end_offset, is_waiting=False):
+            self.partition.last_truncation = (position[0], end_offset)
         self.partition.after_leader_truncation()
 
     async def skip_to(self, start_offset: int) -> None:
@@ -229,7 +230,7 @@ class PartitionCopy:
             self._resume_offset = start_offset
         else:
             self._on_disruption()
-            held.truncate_fully_and_start_at(start_offset)
+            held.truncate_fully_and_start_at(start_offset, is_waiting=False)
             self.partition.after_leader_truncation()
 
     def _is_compacted_after_point(self, offset: int) -> bool:

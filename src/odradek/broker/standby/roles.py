@@ -16,7 +16,7 @@ from odradek.broker.replicas.partition import Partition
 from odradek.broker.standby.accepted_gaps import AcceptedGaps
 from odradek.broker.standby.changed_partitions import ChangedPartitions
 from odradek.broker.standby.parts import StandbyParts
-from odradek.broker.standby.saved_records import save_blocking
+from odradek.broker.standby.saved_records import save_offline
 from odradek.metadata import standby_state as stored
 from odradek.metadata.partition_registration import PartitionRegistration
 from odradek.metadata.standby_offsets import EMPTY_POINT, PartitionPoint, changed_in_texts, point_of, point_texts
@@ -78,6 +78,7 @@ class ReplicaRoles:
         return point_of(image, partition.topic_id, partition.index) if standby_state(image).has_point else None
 
     def _before_apply(self, partition: Partition, registration: PartitionRegistration) -> None:
+        """Each step that waits for a thread raises LogBusy. The call is then repeated, and finds that step done."""
         if is_local_topic(partition.topic):
             return
         state = standby_state(self._parts.image)
@@ -91,7 +92,8 @@ class ReplicaRoles:
         if partition.is_copy and self.is_being_cleared(partition):
             if held.staged_end_offset > 0 or held.leader_epochs.latest_epoch != NO_LEADER_EPOCH:
                 log.info("log is emptied, and copied again from the primary", extra={"partition": str(partition.topic_partition)})
-                held.truncate_fully_and_start_at(0)
+                held.truncate_fully_and_start_at(0, is_waiting=False)
+                held.require_idle()
             self.gaps.on_emptied(partition)
             return
         point = self.point_of(partition)
@@ -100,16 +102,18 @@ class ReplicaRoles:
         is_from_primary = partition.is_copy or held.leader_epochs.latest_epoch < state.generation
         is_unsaved = unsaved_key(partition.topic_id, partition.index) in standby_values(self._parts.image)
         if is_unsaved and is_from_primary and not partition.is_copy:
-            save_blocking(self._parts.logs.filesystem, partition, point.end)
+            save_offline(self._parts.logs.filesystem, partition, point.end)
         if is_from_primary and held.configuration.is_compacted and _is_dispensable(partition.node_id, registration):
             # A deposed leader may have fetched the point's offsets after the primary compacted them, and no epoch would show that.
-            held.truncate_to(held.high_watermark)
+            held.truncate_to(held.high_watermark, is_waiting=False)
+            held.require_idle()
         if not partition.is_copy:
             _discard_after(partition, point, state.generation)
             # The log may now end inside a gap.
             self.gaps.before_registration(partition, registration.leader)
         if registration.leader == partition.node_id and is_from_primary:
             _settle_on(held, point)
+            held.require_idle()
         held.producers.forget_transactions_below(point.start)
 
     def _set_role(self, partition: Partition, registration: PartitionRegistration, state: StandbyState) -> None:
@@ -149,16 +153,17 @@ def _discard_after(partition: Partition, point: PartitionPoint, generation: int)
     held = partition.log
     end_offset = held.staged_end_offset
     if NO_LEADER_EPOCH < held.leader_epochs.latest_epoch < generation and end_offset > point.end:
-        held.truncate_to(point.end)
+        held.truncate_to(point.end, is_waiting=False)
         partition.last_truncation = (end_offset, point.end)
         extra = {"partition": str(partition.topic_partition), "from": end_offset, "to": point.end}
         log.info("truncated the log to the consistent point", extra=extra)
+        held.require_idle()
 
 
 def _settle_on(held: Log, point: PartitionPoint) -> None:
     """Give a leader's log the point's log start. Its high watermark can pass the point's records, because the ISR had them all."""
     if point.is_empty and held.log_end_offset < point.start:
-        held.truncate_fully_and_start_at(point.start)
+        held.truncate_fully_and_start_at(point.start, is_waiting=False)
     elif held.log_end_offset >= point.end:
         held.advance_high_watermark(point.end)
         held.delete_records_before(point.start)

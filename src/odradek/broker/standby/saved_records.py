@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Iterator
+from functools import partial
 from typing import Final
 
 from odradek.base.errors import CorruptRecords, StorageFailure
@@ -18,6 +19,7 @@ from odradek.broker.standby.batch_lookup import READ_BYTES_MAX, find_remote_batc
 from odradek.broker.standby.parts import StandbyParts
 from odradek.protocol.standby import SavedRecords
 from odradek.storage.errors import MovedToRemote, NoRoom, OffsetOutOfRange
+from odradek.storage.files.disk_steps import DiskSteps, run_in_place
 from odradek.storage.files.filesystem import File, FileSystem
 from odradek.storage.files.names import log_directory_name, offset_name, parse_log_directory_name
 from odradek.storage.log.log import Log
@@ -46,10 +48,11 @@ async def save_from(parts: StandbyParts, partition: Partition, first_offset: int
         await _save(parts, partition, first_offset, end_offset, _local_pieces(parts, held, first_offset, end_offset))
 
 
-def save_blocking(filesystem: FileSystem, partition: Partition, first_offset: int) -> None:
-    """Like `save_from`, for a replica that has to truncate its local records before it returns to the event loop.
+def save_offline(filesystem: FileSystem, partition: Partition, first_offset: int) -> None:
+    """Like `save_from`, for a replica that has to truncate its local records before it serves again. The log is offline meanwhile.
 
     Raises:
+        LogBusy: a thread is syncing the file.
         StorageFailure: the records were not saved.
     """
     held = partition.log
@@ -65,10 +68,15 @@ def save_blocking(filesystem: FileSystem, partition: Partition, first_offset: in
         for piece in _slices(held, first_offset, end_offset):
             _admit(partition, piece.size)
             file.append(piece.read())
-        _finish(filesystem, file, path)
     except (OSError, CorruptRecords) as error:
         raise StorageFailure(f"the records after the point of the promotion were not saved: {error}") from error
-    _log_saved(partition, first_offset, end_offset, path)
+
+    def make_steps() -> DiskSteps:
+        yield from _finish(filesystem, file, path)
+        _log_saved(partition, first_offset, end_offset, path)
+
+    held.run_offline(make_steps)
+    held.require_idle()
 
 
 async def _save_remote_part(parts: StandbyParts, partition: Partition, offset: int) -> int:
@@ -112,7 +120,7 @@ async def _save(parts: StandbyParts, partition: Partition, first_offset: int, en
     async for piece in pieces:
         _admit(partition, len(piece))
         await loop.run_in_executor(parts.pool, file.append, piece)
-    await loop.run_in_executor(parts.pool, _finish, filesystem, file, path)
+    await loop.run_in_executor(parts.pool, run_in_place, _finish(filesystem, file, path))
     _log_saved(partition, first_offset, end_offset, path)
 
 
@@ -145,13 +153,14 @@ def _start(filesystem: FileSystem, path: str) -> File | None:
     return file
 
 
-def _finish(filesystem: FileSystem, file: File, path: str) -> None:
-    file.fsync()
-    filesystem.rename(path + UNFINISHED_SUFFIX, path)
+def _finish(filesystem: FileSystem, file: File, path: str) -> DiskSteps:
+    yield file.fsync
+    if not filesystem.exists(path):
+        filesystem.rename(path + UNFINISHED_SUFFIX, path)
     # The file's directory, the partition's, `divergent` and the log directory.
     for _ in range(4):
         path = path.rpartition("/")[0]
-        filesystem.fsync_directory(path)
+        yield partial(filesystem.fsync_directory, path)
 
 
 def list_saved(filesystem: FileSystem, log_directories: list[str]) -> list[SavedRecords]:

@@ -79,6 +79,7 @@ class LogDirectories:
         "on_directory_failure",
         "on_flushed",
         "on_shortage",
+        "on_steps_ended",
         "on_suspect",
         "on_truncated_files",
         "producer_id_expiration_ms",
@@ -127,6 +128,8 @@ class LogDirectories:
         # Called when a log may be corrupt, and when it is (`DiskListener`).
         self.on_suspect: Callable[[TopicPartition, int | None], None] = _ignore
         self.on_damage: Callable[[TopicPartition], None] = _ignore
+        # Called when threads have finished a log's truncation (`DiskListener`).
+        self.on_steps_ended: Callable[[TopicPartition, StorageFailure | None], None] = _ignore
         # Whether the broker repairs corrupt batches. Set this before logs are opened.
         self.is_repairable = False
         # The files with intact batches that recovery has removed from each log, and a callback for new entries.
@@ -453,6 +456,7 @@ class LogDirectories:
         held, former = self._logs[partition], self._directory_of[partition]
         # A write that a thread has started goes to the old file, so it must finish before the last bytes are copied.
         held.write_staged()
+        held.leader_epochs.write_changes()
         flush = held.begin_flush()
         copy.catch_up(held.size_by_segment())
         self.checkpoints.write_before_move(directory, held)
@@ -603,6 +607,7 @@ class LogDirectories:
             on_flushed=lambda time_ms: self.on_flushed(time_ms),
             on_suspect=lambda partition, offset: self.on_suspect(partition, offset),
             on_damage=lambda partition: self.on_damage(partition),
+            on_steps_ended=lambda partition, failure: self.on_steps_ended(partition, failure),
             health=directory.health,
             space=directory.space,
         )

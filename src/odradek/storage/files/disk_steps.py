@@ -7,6 +7,7 @@ error of the call into the generator. A call must touch no state of the event lo
 from __future__ import annotations
 
 from collections.abc import Callable, Generator
+from functools import partial
 
 DiskCall = Callable[[], object]
 DiskSteps = Generator[DiskCall]
@@ -30,6 +31,13 @@ def error_of(call: DiskCall) -> Exception | None:
         # The traceback would keep the call's file open.
         return error.with_traceback(None)
     return None
+
+
+def run_in_background(steps: DiskSteps, submit: SubmitCall, error: BaseException | None = None) -> None:
+    """Start steps that handle their own errors. Threads wait for the disk."""
+    call = next_call(steps, error)
+    if call is not None:
+        submit(call, partial(run_in_background, steps, submit))
 
 
 def run_in_place(steps: DiskSteps) -> None:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final, final
 
 from odradek.base.errors import StorageFailure
 from odradek.storage.directories.log_directory import LogDirectory
+from odradek.storage.errors import EpochsUnwritten
 from odradek.storage.log.flush_work import FlushWork, run_all
 
 if TYPE_CHECKING:
@@ -46,7 +47,7 @@ class LogFlushes:
             failure.__cause__ = error
             self._failures = dict.fromkeys(works, failure)
         else:
-            self._failures = {} if is_synced else run_all(works)
+            self._failures = run_all(work for work in works if not is_synced or work.epochs is not None)
         self._has_run = True
 
     def _sync_together(self) -> bool:
@@ -64,6 +65,9 @@ class LogFlushes:
         failed: list[Log] = []
         for held, work in self._works:
             failure = self._failures.get(work)
+            if isinstance(failure, EpochsUnwritten):
+                # The journal needs only the batches to be durable, and must be retired on a full disk too.
+                continue
             if failure is not None:
                 held.flush_failed(failure)
             if failure is None and self._has_run:

@@ -12,9 +12,10 @@ from contextlib import suppress
 
 from odradek.base.errors import StorageFailure
 from odradek.base.quick_dataclass import dataclass
-from odradek.storage.errors import NoDescriptors
+from odradek.storage.errors import EpochsUnwritten, NoDescriptors, is_shortage
 from odradek.storage.files.descriptors import is_descriptor_shortage
 from odradek.storage.files.filesystem import File, FileSystem
+from odradek.storage.log.epoch_file import EpochWrite
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +41,8 @@ class FlushWork:
     segment_paths: tuple[str, ...] = ()
     # As `names_version`, but only the names of `.log` files become durable.
     batch_names_version: int = 0
+    # A tiered log's new leader epochs.
+    epochs: EpochWrite | None = None
 
     def run(self) -> None:
         """Fsync the files.
@@ -47,13 +50,28 @@ class FlushWork:
         Raises:
             StorageFailure: the disk failed. Anything written since the last flush may be lost (`Log.flush_failed`).
             NoDescriptors: a file could not be opened. Its fsync was not attempted, so the flush can be retried.
+            EpochsUnwritten: everything else is durable, and the flush can be retried.
         """
         try:
             self._sync()
+            self._write_epochs()
         except OSError as error:
             if is_descriptor_shortage(error):
                 raise NoDescriptors(f"too many files are open to flush a log: {error}") from error
             raise StorageFailure(f"a log could not be flushed: {error}") from error
+
+    def _write_epochs(self) -> None:
+        if self.epochs is None:
+            return
+        try:
+            self.epochs.run()
+        except FileNotFoundError:
+            # The log was removed in the meantime.
+            return
+        except OSError as error:
+            if is_shortage(error):
+                raise EpochsUnwritten(f"the leader epochs of a log could not be written: {error}") from error
+            raise
 
     def _sync(self) -> None:
         for file in self.files:

@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import Final, final
 
 from odradek.base.errors import StorageFailure
-from odradek.storage.errors import NoDescriptors
+from odradek.storage.errors import EpochsUnwritten, NoDescriptors
 from odradek.storage.files.filesystem import File
 from odradek.storage.files.names import PARTITION_METADATA
 from odradek.storage.files.open_files import FileHandle
@@ -79,7 +79,7 @@ class LogFlusher:
                 is_spared = spares_last_indexes and segment is self._segments.active
                 handles.extend([segment.log] if is_spared else segment.handles_to_sync())
             files, segment_paths = _files_or_paths(handles, HELD_FILES_MAX if holds_files else 0)
-            self._leader_epochs.write_changes()
+            epochs_write = self._leader_epochs.begin_write()
         except OSError as error:
             raise writer.side_file_failed(error) from error
         paths = list(writer.paths_to_sync)
@@ -99,6 +99,7 @@ class LogFlusher:
             parent=self._parent_to_sync(),
             started_ms=self._location.clock.monotonic_ms(),
             segment_paths=segment_paths,
+            epochs=epochs_write,
         )
 
     def begin_of_batches(self, *, holds_files: bool) -> FlushWork:
@@ -146,6 +147,8 @@ class LogFlusher:
         self._batch_names_version = max(self._batch_names_version, work.batch_names_version)
         self._durable_removals_count = max(self._durable_removals_count, work.removals_count)
         self._leader_epochs.durable_version = max(self._leader_epochs.durable_version, work.epochs_version)
+        if work.epochs is not None:
+            self._leader_epochs.end_write(work.epochs)
         if work.paths:
             synced = set(work.paths)
             writer.paths_to_sync = tuple(path for path in writer.paths_to_sync if path not in synced)
@@ -155,7 +158,7 @@ class LogFlusher:
 
     def failed(self, failure: StorageFailure | None) -> None:
         """As `Log.flush_failed`."""
-        if isinstance(failure, NoDescriptors):
+        if isinstance(failure, (NoDescriptors, EpochsUnwritten)):
             return
         cause = None if failure is None else failure.__cause__
         self._writer.fail(cause if isinstance(cause, OSError) else OSError("the log could not be flushed to disk"))

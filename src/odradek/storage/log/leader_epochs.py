@@ -5,6 +5,7 @@ it. Every change replaces the file.
 
 For a local log the replacement is not synced until the next flush, before the recovery point moves, because recovery can rebuild lost
 entries from the batches. A tiered log no longer has its old batches on disk, so its file is synced before it replaces the previous one.
+A thread does that (`begin_write`), and the recovery point waits for it.
 
 If a tiered log loses the file all the same, the rebuilt one lacks the epochs of the remote segments. It `is_partial` until they are
 restored, and a marker file preserves that across restarts, so that its first entry is not mistaken for the log start.
@@ -20,9 +21,11 @@ from typing import Final, final
 
 from odradek.base.identifiers import NO_LEADER_EPOCH, NO_OFFSET
 from odradek.storage.errors import CorruptCheckpoint
-from odradek.storage.files.checkpoint_file import EpochStart, read_epoch_checkpoint, write_epoch_checkpoint
+from odradek.storage.files.checkpoint_file import EpochStart, read_epoch_checkpoint
+from odradek.storage.files.disk_steps import DiskSteps
 from odradek.storage.files.filesystem import FileSystem
-from odradek.storage.files.names import LEADER_EPOCH_CHECKPOINT, PARTIAL_EPOCHS_MARKER
+from odradek.storage.files.names import LEADER_EPOCH_CHECKPOINT
+from odradek.storage.log.epoch_file import EpochFile, EpochWrite
 
 # Not a valid leader epoch. An appender with this as its last epoch treats the next batch as the first of an epoch, and writes the file.
 NOTHING_WRITTEN: Final = -2
@@ -35,8 +38,11 @@ class LeaderEpochs:
     __slots__ = (
         "_directory",
         "_entries",
+        "_file",
         "_filesystem",
         "_has_marker",
+        "_is_uncertain",
+        "_writes_count",
         "_written",
         "durable_version",
         "is_partial",
@@ -56,6 +62,10 @@ class LeaderEpochs:
         self.latest_epoch: int = self._entries[-1].epoch if self._entries else NO_LEADER_EPOCH
         # The entries in the file.
         self._written = self._entries
+        # Whether a thread may have replaced them.
+        self._is_uncertain = False
+        self._file: EpochFile | None = None
+        self._writes_count = 0
         # The number of times that the file was replaced, and the latest version that is durable.
         self.version = self.durable_version = 0
         self.syncs_every_write = False
@@ -96,19 +106,48 @@ class LeaderEpochs:
         return True
 
     def write_changes(self) -> None:
-        """Replace the file if it is out of date."""
-        if not self._is_written():
-            if self.is_partial and not self._has_marker:
-                self._filesystem.replace(f"{self._directory}/{PARTIAL_EPOCHS_MARKER}", b"", sync=True)
-                self._has_marker = True
-            write_epoch_checkpoint(self._filesystem, self._path(), self._entries, sync=self.syncs_every_write)
-            self._written = self._entries
-            self.version += 1
-            if self.syncs_every_write:
-                self.durable_version = self.version
-        if self._has_marker and not self.is_partial:
-            self._filesystem.unlink(f"{self._directory}/{PARTIAL_EPOCHS_MARKER}")
-            self._has_marker = False
+        """Replace the file if it is out of date, in this thread."""
+        write = self._next_write()
+        if write is not None:
+            write.run()
+            self.end_write(write)
+
+    def begin_write(self) -> EpochWrite | None:
+        """Like `write_changes`, but a write that syncs is returned instead. Run it in any thread, and then call `end_write`."""
+        if not self.syncs_every_write:
+            self.write_changes()
+            return None
+        write = self._next_write()
+        if write is not None:
+            self._is_uncertain = True
+        return write
+
+    def end_write(self, write: EpochWrite) -> None:
+        """Record that `write` has succeeded."""
+        if write.number != self._writes_count or write.file is not self._file:
+            return
+        self._written = write.entries
+        self._has_marker = write.is_partial
+        self._is_uncertain = False
+        self.version += 1
+        if write.is_synced:
+            self.durable_version = self.version
+
+    def write_steps(self) -> DiskSteps:
+        """Like `write_changes`, but a write that syncs is yielded."""
+        write = self.begin_write()
+        if write is not None:
+            yield write.run
+            self.end_write(write)
+
+    def _next_write(self) -> EpochWrite | None:
+        if self._is_written() and (self.is_partial or not self._has_marker):
+            return None
+        file = self._file
+        if file is None:
+            file = self._file = EpochFile(self._filesystem, self._directory, has_marker=self._has_marker)
+        self._writes_count += 1
+        return EpochWrite(file, self._writes_count, self._entries, self.is_partial, self.syncs_every_write)
 
     def starts_after(self, offset: int) -> bool:
         """Whether no epoch is known for `offset`."""
@@ -146,7 +185,9 @@ class LeaderEpochs:
         return self.version == self.durable_version and (self._is_written() or self._can_spare_file(log_end_offset))
 
     def _can_spare_file(self, log_end_offset: int) -> bool:
-        return bool(self._written) and _with_records(self._written, log_end_offset) == _with_records(self._entries, log_end_offset)
+        if self._is_uncertain or not self._written:
+            return False
+        return _with_records(self._written, log_end_offset) == _with_records(self._entries, log_end_offset)
 
     def truncate_from_start(self, start_offset: int) -> None:
         """Remove the epochs that end before `start_offset`. The epoch that contains it now starts there."""
@@ -165,6 +206,9 @@ class LeaderEpochs:
     def moved_to(self, directory: str) -> None:
         """Record that the log's directory was renamed."""
         self._directory = directory
+        file, self._file = self._file, None
+        if file is not None:
+            file.is_abandoned = True
 
     def path_to_sync(self) -> str | None:
         """The file's path, if it has changed since its last fsync. Its directory must be synced after it."""
@@ -191,7 +235,7 @@ class LeaderEpochs:
         self._set_entries(tuple(adopted))
 
     def _is_written(self) -> bool:
-        return self._written == self._entries
+        return not self._is_uncertain and self._written == self._entries
 
     def _path(self) -> str:
         return f"{self._directory}/{LEADER_EPOCH_CHECKPOINT}"

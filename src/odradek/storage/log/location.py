@@ -7,6 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from odradek.base.clock import Clock
+from odradek.base.errors import StorageFailure
 from odradek.base.identifiers import TopicPartition
 from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.storage.files.delayed_deletions import DelayedDeletions
@@ -63,6 +64,8 @@ class DiskListener:
     # Receives an offset whose batch may be corrupt, or None if any batch may be.
     on_suspect: Callable[[TopicPartition, int | None], None] = _nothing
     on_damage: Callable[[TopicPartition], None] = _nothing
+    # Called on the event loop when steps that have waited for a thread have ended, with their failure (`TruncationRun`).
+    on_steps_ended: Callable[[TopicPartition, StorageFailure | None], None] = _nothing
     health: DiskHealth | None = None
     space: DiskSpace | None = None
 

@@ -11,7 +11,7 @@ the log offline, and appends then raise `StorageFailure`.
 from __future__ import annotations
 
 import random
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import final
 
 from odradek.base.clock import Clock
@@ -19,10 +19,10 @@ from odradek.base.errors import StorageFailure
 from odradek.base.identifiers import TopicPartition, Uuid
 from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.records.header import BatchHeader, parse_header
-from odradek.storage.errors import UnexpectedOffset
+from odradek.storage.errors import LogBusy, UnexpectedOffset
 from odradek.storage.files.checkpoint_file import EpochStart
 from odradek.storage.files.delayed_deletions import DelayedDeletions
-from odradek.storage.files.disk_steps import run_in_place
+from odradek.storage.files.disk_steps import DiskSteps
 from odradek.storage.files.filesystem import FileSystem
 from odradek.storage.files.open_files import OpenFiles
 from odradek.storage.journal.backlog import LogBacklog
@@ -292,12 +292,26 @@ class Log(ReadableLog):
     def accept_gaps(self) -> None:
         """Flush the log and checkpoint its recovery point, so that the next recovery does not take its present gaps for lost records.
 
-        Waits for the disk. On a full disk, the regular flush and checkpoint do it later.
+        The log is offline meanwhile (`run_offline`). On a full disk, the regular flush and checkpoint do it later.
 
         Raises:
             StorageFailure: the disk failed.
         """
-        run_in_place(self._truncation.accept_gaps())
+        self.run_offline(self._truncation.accept_gaps)
+
+    def run_offline(self, make_steps: Callable[[], DiskSteps]) -> None:
+        """Run steps like those of a truncation: the log `is_truncating` until the directory's threads have finished their calls.
+
+        Raises:
+            StorageFailure: as `truncate_to`.
+        """
+        self.finish_cut()
+        self._truncation.run_offline(make_steps)
+
+    def require_idle(self) -> None:
+        """Raises LogBusy if the log `is_truncating`."""
+        if self.is_truncating:
+            raise LogBusy(f"a thread is working on the log of {self.topic_partition}")
 
     def truncate_fully_and_start_at(self, offset: int, log_start_offset: int | None = None, *, is_waiting: bool = True) -> None:
         """Remove all records and restart the log at `offset`. `is_waiting` is as in `truncate_to`.
@@ -390,7 +404,11 @@ class Log(ReadableLog):
         if earlier:
             self.leader_epochs.fill_in(earlier)
         self.leader_epochs.is_partial &= self.leader_epochs.starts_after(self.log_start_offset)
-        self._writer.write_epochs()
+        self._writer.write_epochs_soon()
+
+    def epoch_steps(self) -> DiskSteps:
+        """Bring the leader epoch checkpoint up to date, so that `remove_segments` need not sync it."""
+        return self._writer.epoch_steps()
 
     def roll(self) -> Segment:
         """Start a new segment at the log end, unless the active one is empty."""

@@ -8,7 +8,7 @@ from functools import partial
 from typing import final
 
 from odradek.base.errors import StorageFailure
-from odradek.storage.errors import NoRoom, OffsetOutOfRange
+from odradek.storage.errors import NoRoom, OffsetOutOfRange, room_can_wait
 from odradek.storage.files.checkpoint_file import EpochStart
 from odradek.storage.files.disk_steps import DiskCall, DiskSteps
 from odradek.storage.files.names import DELETED_SUFFIX
@@ -56,7 +56,11 @@ class LogTruncation:
         log_end_offset = int(tail.log_end_offset)
         if offset >= log_end_offset:
             self._leader_epochs.truncate_from_end(log_end_offset)
-            self._leader_epochs.write_changes()
+            if self._leader_epochs.syncs_every_write:
+                # Recovery drops the epochs past the recovery point, so the file need not be replaced before the next append.
+                self._writer.write_epochs_soon()
+            else:
+                self._leader_epochs.write_changes()
             # An epoch without records was removed, and must be recorded again with its first batch.
             tail.leader_epoch = self._leader_epochs.written_epoch
             return False
@@ -65,6 +69,11 @@ class LogTruncation:
         else:
             self._run(partial(self._cut_end, offset), is_waiting=is_waiting)
         return True
+
+    def run_offline(self, make_steps: Callable[[], DiskSteps]) -> None:
+        """As `Log.run_offline`."""
+        self._tail.write_staged()
+        self._run(make_steps, is_waiting=False)
 
     def _run(self, make_steps: Callable[[], DiskSteps], *, is_waiting: bool) -> None:
         self._drive(TruncationRun(self._location, self._writer, make_steps), is_waiting=is_waiting)
@@ -76,8 +85,7 @@ class LogTruncation:
             self._drive(run, is_waiting=is_waiting)
 
     def _drive(self, run: TruncationRun, *, is_waiting: bool) -> None:
-        backlog = self._tail.backlog
-        submit = None if is_waiting or backlog is None else backlog.directory.submit_call
+        submit = None if is_waiting else self._writer.submit_call
         if submit is None:
             run.finish()
         else:
@@ -92,7 +100,7 @@ class LogTruncation:
         yield self._sync_of_names()
         yield from self._segments.active.truncate_to(offset, self._location.clock.now_ms())
         self._leader_epochs.truncate_from_end(offset)
-        self._leader_epochs.write_changes()
+        yield from self._leader_epochs.write_steps()
         yield from self._set_log_start(min(offset, int(tail.log_start_offset)))
         self._writer.attach_active(offset)
         has_later_snapshots = self._has_snapshots_after(offset)
@@ -156,6 +164,8 @@ class LogTruncation:
         # The snapshot comes before the segment, so that no recovery finds the log at `offset` without its open transactions.
         has_later_snapshots = self._has_snapshots_after(offset)
         self._producers.start_with(producers, offset)
+        if producers:
+            yield from self._save_producers()
         if has_later_snapshots:
             yield self._sync_of_names()
         first = self._location.new_segment(offset, self._writer.configuration)
@@ -164,10 +174,18 @@ class LogTruncation:
         self._segments.add(first)
         self._writer.names_version += 1
         self._leader_epochs.clear()
-        self._leader_epochs.write_changes()
+        yield from self._leader_epochs.write_steps()
         yield from self._set_log_start(offset if log_start_offset is None else log_start_offset)
         self._writer.attach_active(offset)
         tail.high_watermark = max(offset, int(tail.log_start_offset))
+
+    def _save_producers(self) -> DiskSteps:
+        """Recovery finds the producers of remote records only in this snapshot, and no flush covers it."""
+        with room_can_wait():
+            path = self._producers.take_snapshot(sync=False)
+            if path is not None:
+                yield partial(self._location.filesystem.fsync, path)
+                yield self._sync_of_names()
 
     def _set_log_start(self, offset: int) -> DiskSteps:
         is_lowered = offset < self._tail.log_start_offset
@@ -198,7 +216,7 @@ class LogTruncation:
         self._leader_epochs.truncate_from_start(log_start_offset)
         # The leader that copied the segment may have lost its older epochs.
         self._leader_epochs.is_partial = log_start_offset < offset and self._leader_epochs.starts_after(log_start_offset)
-        self._leader_epochs.write_changes()
+        yield from self._leader_epochs.write_steps()
         self._tail.leader_epoch = self._leader_epochs.written_epoch
 
     def delete_records_before(self, offset: int) -> bool:

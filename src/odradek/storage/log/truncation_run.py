@@ -48,7 +48,7 @@ class TruncationRun:
             call = self._advance(error_of(call))
 
     def start(self, submit: SubmitCall) -> None:
-        """Like `finish`, but threads wait for the disk. A later failure shows only in the state of the log."""
+        """Like `finish`, but threads wait for the disk. A later failure goes to `DiskListener.on_steps_ended`."""
         if self._awaited is None:
             self._continue(submit, None)
 
@@ -60,11 +60,14 @@ class TruncationRun:
 
     def _on_done(self, submit: SubmitCall, call: DiskCall, error: BaseException | None) -> None:
         if self._awaited is call and self._writer.unfinished_cut is self:
+            failure: StorageFailure | None = None
             try:
                 self._continue(submit, error)
-            except StorageFailure:
-                # The directory's owner has been notified of a failure, and the follower repeats the run after a shortage.
-                return
+            except StorageFailure as raised:
+                # The directory's owner has been notified of a failure, and the log's user repeats the run after a shortage.
+                failure = raised.with_traceback(None)
+            if not self.is_in_thread:
+                self._location.disk.on_steps_ended(self._location.topic_partition, failure)
         elif isinstance(error, OSError) and not isinstance(error, FileNotFoundError) and not is_shortage(error):
             # `finish` has repeated the call, but a failed sync is reported only once.
             self._writer.fail(error)

@@ -10,6 +10,7 @@ the log offline.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import final
 
 from odradek.base.clock import now_ms_of
@@ -19,6 +20,7 @@ from odradek.config.topic.log_configuration import LogConfiguration, TimestampTy
 from odradek.records.end_marker import read_end_marker
 from odradek.records.header import ACCEPTED, BatchHeader, batch_size_at, is_crc_right, parse_header
 from odradek.storage.errors import DiskStalled, NoRoom, UnexpectedOffset, is_shortage, room_can_wait, shortage
+from odradek.storage.files.disk_steps import DiskSteps, SubmitCall, run_in_background
 from odradek.storage.log.location import LogLocation
 from odradek.storage.log.tail import LogTail, StagedAppend
 from odradek.storage.log.truncation_run import TruncationRun
@@ -52,6 +54,7 @@ class LogWriter:
         "_begun",
         "_configuration",
         "_is_torn",
+        "_is_writing_epochs",
         "_leader_epochs",
         "_location",
         "_producers",
@@ -80,6 +83,7 @@ class LogWriter:
         # A partial batch from a failed write follows the last batch and could not be truncated yet.
         self._is_torn = False
         self._was_short = False
+        self._is_writing_epochs = False
         self.is_offline = False
         # A truncation that waits for a thread, or was interrupted. The log is offline until it has succeeded.
         self.unfinished_cut: TruncationRun | None = None
@@ -280,7 +284,35 @@ class LogWriter:
             return
         self._leader_epochs.assign(leader_epoch, start_offset)
         if not self._location.disk.is_slow:
+            self.write_epochs_soon()
+
+    @property
+    def submit_call(self) -> SubmitCall | None:
+        """Runs calls in the directory's threads, if it has any."""
+        backlog = self.tail.backlog
+        return None if backlog is None else backlog.directory.submit_call
+
+    def write_epochs_soon(self) -> None:
+        """Like `write_epochs`, but a thread writes a tiered log's checkpoint. What changes meanwhile waits for the next flush."""
+        submit = self.submit_call
+        if submit is None or not self._leader_epochs.syncs_every_write:
             self.write_epochs()
+        elif not self._is_writing_epochs:
+            run_in_background(self.epoch_steps(), submit)
+
+    def epoch_steps(self) -> DiskSteps:
+        """Like `write_epochs`. A failure shows only in the state of the log."""
+        if self.is_offline:
+            return
+        self._is_writing_epochs = True
+        try:
+            # The log can be deleted meanwhile.
+            with room_can_wait(), suppress(FileNotFoundError):
+                yield from self._leader_epochs.write_steps()
+        except OSError as error:
+            self.fail(error)
+        finally:
+            self._is_writing_epochs = False
 
     def write_epochs(self) -> None:
         """Write the leader epoch checkpoint. On a full disk, the next append or flush does it.

@@ -308,11 +308,6 @@ class ProducerStates:
         for entry in producers:
             self.entries[int(entry.producer_id)] = entry
         self._adopt_ongoing()
-        if self.entries:
-            # Recovery finds these producers only in the snapshot, and no flush covers it.
-            with room_can_wait():
-                self.take_snapshot(sync=True)
-                self._filesystem.fsync_directory(self._directory)
 
     def log_start_moved(self, log_start_offset: int) -> None:
         self.forget_replicated(log_start_offset)

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, final
 
+from odradek.broker.logs.disk_pool import run_in_pool
 from odradek.broker.logs.healing.parts import HealingParts
 from odradek.broker.logs.healing.peer_batches import PeerBatches, RepairFailed
 from odradek.broker.logs.healing.segment_patch import require_space
@@ -48,7 +49,7 @@ class ReplicaReplacement:
             if partition.log.known_damage():
                 with self._parts.fetchers.paused(partition):
                     await self._verify_leader(partition)
-                    self._start_empty(partition)
+                    await self._start_empty(partition)
                 await self._state.save()
         finally:
             partition.is_being_replaced = False
@@ -78,9 +79,12 @@ class ReplicaReplacement:
         if partition.registration != registration or not partition.is_being_replaced or partition.is_stopped or held.is_offline:
             raise RepairFailed("the partition has changed while the leader's log was verified")
 
-    def _start_empty(self, partition: Partition) -> None:
-        self._parts.partitions.start_empty(partition)
+    async def _start_empty(self, partition: Partition) -> None:
+        parts = self._parts
+        parts.partitions.set_aside(partition)
         self._state.set_aside[partition.log.directory] = (partition.topic, partition.index)
+        await run_in_pool(parts.logs.forget_former_logs(), parts.pool)
+        parts.partitions.start_empty(partition)
         fields = {"partition": str(partition.topic_partition), "renamed_to": partition.log.directory}
         log.warning("corrupt replica is copied again from its leader", extra=fields)
 
