@@ -1,6 +1,7 @@
 """The copy of a captured table on a secured server, from its first background pass to its deletion."""
 
 import json
+import re
 import shutil
 from contextlib import ExitStack
 from decimal import Decimal
@@ -16,6 +17,8 @@ from odradek.changes.missing_values import MissingValue
 from odradek.client import Admin
 from odradek.client.blocking import Producer
 from odradek.sql.engines.columnar import block_files
+from odradek.sql.engines.columnar.column_copy import UnstorableValue
+from odradek.sql.engines.columnar.table_writer import TableWriter
 from odradek.sql.language.formats.registry import MemoryRegistry
 from odradek.sql.runtime.followed import source_follower, stored_table, table_set
 from odradek.sql.runtime.server import services
@@ -260,3 +263,28 @@ def test_copy_leaves_the_last_disk_space_and_continues_when_there_is_more(shop, 
         with pytest.raises(psycopg.Error, match="its disk has only"):
             shop.rows("count(*)")
     assert (shop.rows("count(*)"), shop.build_count) == ([(301,)], 1)
+
+
+def test_unstorable_value_fails_a_read_of_the_other_columns_until_mixed_commits_are_allowed(platform, shop, monkeypatch):
+    def commit_without_emails(writer):
+        if "EMAIL" in map(str.upper, writer._layout.storages):
+            raise UnstorableValue("A value does not fit its type.")
+        return commit(writer)
+
+    commit = TableWriter.commit
+    assert shop.rows("count(*)") == [(ROW_COUNT,)]
+    monkeypatch.setattr(TableWriter, "commit", commit_without_emails)
+    shop.write([ROW_COUNT])
+
+    def outcome(client):
+        try:
+            return shop.rows("max(id)", client=client)
+        except psycopg.Error as error:
+            return str(error)
+
+    with platform.service.postgres("admin") as client:
+        client.execute("SET 'ksql.dialect' = 'standard'")
+        error = wait_until(lambda: outcome(client), accept=lambda found: found != [(ROW_COUNT - 1,)])
+        assert "its copy cannot store" in error
+        client.execute(re.search(r"SET '\S+mixed\S+' = 'true';", error)[0])
+        assert outcome(client) == [(ROW_COUNT,)]

@@ -121,6 +121,18 @@ def test_creation_fails_without_usable_metadata(sql, connector):
     assert "over 2 partitions" in error_of(create)
 
 
+def test_changes_without_metadata_fail_a_standard_read_until_the_connector_writes_it_again(sql, connector):
+    start(sql, connector)
+    sql.execute("SET 'ksql.dialect' = 'standard'")
+    connector.write((topic, partition, event | {"transaction": None}) for topic, partition, event in connector.transaction(2)[1:-1])
+
+    with pytest.raises(SqlError, match=r"would be wrong.*provide\.transaction\.metadata=true"):
+        amounts(sql, "REFRESH MATERIALIZED VIEW v; SET 'ksql.query.pull.catch.up.ms' = '60000'; SELECT cents FROM v")
+
+    connector.write(connector.transaction(3))
+    assert amounts(sql, "REFRESH MATERIALIZED VIEW v; SELECT cents FROM v") == {3}
+
+
 def test_creation_warns_of_a_store_that_the_view_cannot_use(sql, connector):
     connector.broker.create_topic(connector.log)
     connector.write(connector.transaction(1))
