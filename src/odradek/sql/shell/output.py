@@ -6,6 +6,7 @@ import sys
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
+from odradek.sql.answers import with_shown_names
 from odradek.sql.client.result import Result
 from odradek.sql.json_values import encode, row_to_json
 from odradek.sql.language.types.sql_types import NUMERIC, Row, is_number
@@ -63,7 +64,7 @@ def _json_line(value: object) -> str:
 
 def _print_json(result: Result, write: Callable[[Sequence[str]], None]) -> None:
     if result.entity is not None:
-        write([_json_line(result.entity)])
+        write([_json_line(with_shown_names(result.entity))])
         return
     convert, names = row_to_json(result.columns, result.zone), result.names
 

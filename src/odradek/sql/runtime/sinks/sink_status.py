@@ -9,11 +9,13 @@ from typing import Final, NamedTuple, final
 
 import msgspec
 
+from odradek.base.sql_labels import sql_label
 from odradek.changes.copy_status import CopyPhase, CopyStatus, TableCopyStatus
 from odradek.config.redaction import HIDDEN
 from odradek.sql.answers import Entity
 from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.sinks import Sink
+from odradek.sql.language.syntax.sql_names import sql_name
 from odradek.sql.runtime.ddl.sink_commands import find_sink
 from odradek.sql.runtime.server.connectors import Connectors
 from odradek.sql.runtime.server.errors import ConnectFailed
@@ -46,6 +48,7 @@ class SinkStatus:
 
     def __init__(self, settings: SqlSettings, permissions: Permissions) -> None:
         self._permissions, self._state = permissions, permissions.visible()
+        self._is_standard = settings.dialect.is_standard
         self._connect = Connectors(settings, permissions)
         self._requests = asyncio.Semaphore(_REQUESTS_CONCURRENT_MAX)
 
@@ -95,8 +98,11 @@ class SinkStatus:
         return HIDDEN if self._permissions.is_read_only else problem
 
     async def _condition(self, sink: Sink) -> _Condition:
+        name = sql_name(sink.name) if self._is_standard else sink.name
         if sink.problem is not None:
-            return _Condition("DETACHED", f"It is no longer maintained, because {sink.problem}. Run DROP SINK {sink.name}.")
+            # The reason is stored, and has the relation's stored name.
+            reason = sink.problem.replace(sink.relation, sql_label(sink.relation) if self._is_standard else sink.relation, 1)
+            return _Condition("DETACHED", f"It is no longer maintained, because {reason}. Run DROP SINK {name}.")
         path = ("connectors", sink.connector)
         try:
             async with self._requests:
@@ -111,7 +117,7 @@ class SinkStatus:
             return _Condition(_state_name(copy.phase), self._shown(copy.problem or trace), copy)
         if state == "FAILED":
             cause = (self._shown(trace or copy.problem) or "Its connector has failed").rstrip(".")
-            return _Condition(state, f"{cause}. After fixing the cause, run RESUME SINK {sink.name}.", copy)
+            return _Condition(state, f"{cause}. After fixing the cause, run RESUME SINK {name}.", copy)
         if state in ("PAUSED", "STOPPED"):
-            return _Condition(state, f"The target is not updated. RESUME SINK {sink.name} continues.", copy)
+            return _Condition(state, f"The target is not updated. RESUME SINK {name} continues.", copy)
         return _Condition(state, self._shown(trace), copy)

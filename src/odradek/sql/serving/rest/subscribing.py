@@ -63,9 +63,10 @@ async def _serve(engine: Engine, readers: Readers, exchange: Exchange, request: 
             query.authorize = subscriber.reads.check
             if session.registered is not None:
                 session.registered.is_timed = False
-            await subscriber.authorize()
-            await _start_response(exchange, events)
-            await _run_with_keep_alive(subscriber, events)
+            async with session.showing_names(statement):
+                await subscriber.authorize()
+                await _start_response(exchange, events)
+                await _run_with_keep_alive(subscriber, events)
     except Disconnected:
         raise
     except Exception as error:

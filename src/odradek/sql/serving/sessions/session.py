@@ -253,9 +253,9 @@ class EngineSession:
             await self.permissions.thread.parse(statement.text, self._report_failure, statement, error)
             raise
 
-    def shown_names(self, statement: s.Statement) -> ShownNames | None:
+    def shown_names(self, statement: s.Statement, catalog: Catalog | None = None) -> ShownNames | None:
         """None in ksqlDB's dialect, which shows the stored names."""
-        return ShownNames(lambda: self.catalog, [statement], statement.text) if self.settings.dialect.is_standard else None
+        return ShownNames(lambda: catalog or self.catalog, [statement], statement.text) if self.settings.dialect.is_standard else None
 
     @asynccontextmanager
     async def showing_names(self, statement: s.Statement) -> AsyncIterator[None]:
@@ -347,10 +347,12 @@ class EngineSession:
                 return await self._parts.clients.print(statement, self.permissions)
             text = statement.text or format_statement(statement)
             await self._await_migrations(statement)
+            # The report of a CASCADE names what the catalog no longer has.
+            before = self.catalog if getattr(statement, "cascade", False) else None
             entity = await self._entity(statement, text, settings)
         if entity is not None:
             entity = {"@type": entity["@type"], "statementText": masked(text), "warnings": [], **entity}
-            if (names := self.shown_names(statement)) is not None:
+            if (names := self.shown_names(statement, before)) is not None:
                 entity = names.in_entity(entity) | {DIALECT_KEY: "standard"}
         return answer_of(_tag(statement, text), entity)
 

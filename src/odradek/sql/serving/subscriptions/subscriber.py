@@ -162,7 +162,7 @@ class Subscriber:
             # Warnings are cached for a second, but a wrong batch must not arrive before its own.
             await self._session.reads.warnings.refresh([self._name], force=True)
         rows = Rows.of((), [])
-        rows.is_push = True
+        rows.is_push, rows.shown_names = True, self._session.shown_names(self._statement)
         check = self._new_check()
         check.add(reader.findings)
         return (await check.attach(rows)).warnings
