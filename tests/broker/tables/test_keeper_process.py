@@ -45,6 +45,13 @@ def test_node_keeps_the_partitions_that_it_leads_of_enabled_topics() -> None:
     assert tables_to_keep(image, 3, image.topics.by_name) == {}
 
 
+def test_assignment_has_the_setting_that_accepts_misfits() -> None:
+    delta = MetadataDelta(image_of({"orders": "true"}, leaders=(1,)))
+    delta.replay(ConfigRecord(resource_type=ResourceType.TOPIC, resource_name="orders", name="odradek.iceberg.keep.misfits", value="true"))
+
+    assert tables_to_keep(delta.apply(1, 0), 1, ["orders"])["orders"].keeps_misfits
+
+
 @pytest.mark.parametrize(
     ("libraries", "warehouse", "reason"),
     [((), "", "odradek.iceberg.warehouse is not set"), (("no_such_library",), "/tables", "no_such_library is not installed")],

@@ -40,7 +40,7 @@ class Repairs(Processing):
         with self.sql() as sql:
             eventually(lambda: dict(map(tuple, sql.execute("SELECT * FROM names"))), counts, WAIT_S)
             lookup = "SELECT name FROM names WHERE n = 2"
-            eventually(lambda: "by index BY_COUNT" in str(list(sql.execute(f"EXPLAIN {lookup}"))), True, WAIT_S)
+            eventually(lambda: "by index by_count" in str(list(sql.execute(f"EXPLAIN {lookup}"))).lower(), True, WAIT_S)
             assert {name for (name,) in sql.execute(lookup)} == {name for name, count in counts.items() if count == 2}
 
 

@@ -369,7 +369,7 @@ def test_postgres_clients_see_a_schema(shop, platform, database):
 
 def test_table_is_read_by_its_key(shop):
     shop.create()
-    assert "by key (ID)" in str(shop.run("EXPLAIN SELECT note FROM @.orders WHERE id = 7").fetchall())
+    assert "by key (id)" in str(shop.run("EXPLAIN SELECT note FROM @.orders WHERE id = 7").fetchall())
 
 
 def test_reused_plan_fails_as_soon_as_the_source_reports_a_difference(platform, tmp_path):

@@ -16,12 +16,12 @@ from tests.support.polling import eventually
 QUERY = "SELECT id / 10 AS tens, id % 10 AS ones, MAX(g) AS g, MAX(n) AS n FROM t GROUP BY 1, 2"
 # A condition with its parameters, the number of its rows, and how EXPLAIN shows the read.
 READS = [
-    ("n = %s", [7], 1, "index BY_N (N)"),
-    ("n > %s AND %s >= n", [7, 10], 3, "index BY_N (N)"),
-    ("g = %s AND n BETWEEN 0 AND 50", ["g1"], 3, "index V_G_N_IDX (G, N)"),
-    ("g LIKE %s", ["g19%"], 5, "index V_G_N_IDX (G)"),
-    ("tens = %s", [3], 10, "key (TENS)"),
-    ("tens IN (1, 2) AND ones < %s", [2], 4, "key (TENS, ONES)"),
+    ("n = %s", [7], 1, "index by_n (n)"),
+    ("n > %s AND %s >= n", [7, 10], 3, "index by_n (n)"),
+    ("g = %s AND n BETWEEN 0 AND 50", ["g1"], 3, "index v_g_n_idx (g, n)"),
+    ("g LIKE %s", ["g19%"], 5, "index v_g_n_idx (g)"),
+    ("tens = %s", [3], 10, "key (tens)"),
+    ("tens IN (1, 2) AND ones < %s", [2], 4, "key (tens, ones)"),
 ]
 
 
@@ -43,7 +43,7 @@ def test_a_read_gets_only_its_rows_from_the_stores_also_after_a_replacement(serv
         with psycopg.connect(host="127.0.0.1", port=server.postgres_port, user="test", dbname=database, autocommit=True) as client:
             for condition, parameters, count, label in READS:
                 eventually(partial(counts, client, condition, parameters), (count, count))
-                assert f"by {label}" in str(client.execute(f"EXPLAIN SELECT * FROM v WHERE {condition}", parameters).fetchall())
+                assert f"by {label}" in str(client.execute(f"EXPLAIN SELECT * FROM v WHERE {condition}", parameters).fetchall()).lower()
                 assert counts(client, f"{condition} ORDER BY n", parameters) == (count, count)
             if database == "standard":
                 assert counts(client, "n = ANY(%s)", [[1, 5]]) == (2, 2)

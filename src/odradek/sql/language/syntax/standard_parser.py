@@ -11,6 +11,7 @@ from dataclasses import replace
 from decimal import Decimal
 from typing import Final
 
+from odradek.base.sql_labels import unfolded
 from odradek.changes.source_types import SourceType
 from odradek.sql.errors import NotSupported, Position, SqlError, UnknownType
 from odradek.sql.language.syntax import expressions as ast
@@ -78,7 +79,7 @@ class StandardParser(ExpressionParser):
             return self._labels[id(node)][1:]
         match node:
             case ast.ColumnRef(name) | ast.Dereference(_, name):
-                return getattr(node, "label", None) or t.unfolded(name), True
+                return getattr(node, "label", None) or unfolded(name), True
             case ast.Subscript(base) | FunctionCall("ARRAY_SLICE" | ast.COLLATE_C | ast.COLLATE_DEFAULT | ast.COLLATE_IN, (base, *_)):
                 return self._label(base)
             case FunctionCall(name) if name not in ("ANY", "ALL"):
@@ -91,7 +92,7 @@ class StandardParser(ExpressionParser):
                 while isinstance(query, Union):
                     query = query.parts[0]
                 if isinstance(item := query.items[0], SelectExpression):
-                    return item.label or t.unfolded(item.alias or "") or self.label(item.expression), True
+                    return item.label or unfolded(item.alias or "") or self.label(item.expression), True
         return "?column?", False
 
     def _labelled(self, node: Expression, label: str, *, is_kept: bool = True) -> Expression:
@@ -166,7 +167,7 @@ class StandardParser(ExpressionParser):
                 return FunctionCall(ast.COLLATE_C, (left,))
             if collation == "DEFAULT":
                 return FunctionCall(ast.COLLATE_DEFAULT, (left,))
-            return FunctionCall(ast.COLLATE_IN, (left, Literal(t.unfolded(collation), t.STRING, position=position)), position=position)
+            return FunctionCall(ast.COLLATE_IN, (left, Literal(unfolded(collation), t.STRING, position=position)), position=position)
         sign, count = self._operator()
         cursor.index += count
         sign = "<>" if sign == "!=" else sign
