@@ -152,7 +152,7 @@ def test_dropped_view_is_an_error(server, sql, view):
 @pytest.mark.parametrize(
     ("name", "message"),
     [
-        ("missing", "MISSING does not exist"),
+        ("missing", "missing does not exist"),
         ("", "is not the name of a view"),
         ("@ WHERE n > 0", "is not the name of a view"),
         ("@ other", "is not the name of a view"),
