@@ -185,7 +185,7 @@ def group_shows_members_and_lag_and_is_reset_after_a_preview(page, bootstrap):
 
 def open_transaction_is_listed_and_aborted(page, bootstrap):
     write(bootstrap, "pending", ["committed"])
-    with pytest.raises(DeliveryFailed, match="open transaction"), Producer(bootstrap, {"transactional.id": "stuck"}) as producer:
+    with Producer(bootstrap, {"transactional.id": "stuck"}) as producer:
         producer.begin_transaction()
         producer.send("pending", "uncommitted").result()
         page.goto("topic/pending/records")
@@ -198,6 +198,8 @@ def open_transaction_is_listed_and_aborted(page, bootstrap):
         click(page, "Fence and abort")
         done(page, "Fenced the producer")
         expect(page.locator("main")).to_contain_text("No open transactions")
+        with pytest.raises(DeliveryFailed, match="open transaction"):
+            producer.close()
 
 
 SCENARIOS = (

@@ -80,7 +80,7 @@ def check_sinks(target):
     sql("ads", f"CREATE SINK theirs FROM ids {as_ads}")
     wait_until(lambda: copied(target, "orders") == copied(target, "of_ads") == [4711])
 
-    assert "MINE" not in sql("ads", "SHOW SINKS")
+    assert "mine" not in sql("ads", "SHOW SINKS").lower()
     for text in ("DROP SINK mine", "PAUSE SINK mine", "DESCRIBE SINK mine", "ALTER SINK mine OWNER TO ads"):
         rejection("ads", text)
     assert "another user" in rejection("ads", f"CREATE OR REPLACE SINK mine FROM ids {as_ads}")
@@ -88,7 +88,7 @@ def check_sinks(target):
     succeeds("sink compare mine --context shop")
     assert "s3cret" not in succeeds("export with-sinks") + "".join(path.read_text() for path in Path("with-sinks").rglob("*.*"))
     assert "may not" in rejection("admin", "ALTER SINK mine OWNER TO ads")
-    assert "the sink MINE" in rejection("shop", "DROP SOURCE db")
+    assert "the sink mine" in rejection("shop", "DROP SOURCE db")
     sql("shop", "DROP SINK mine")
 
     succeeds("acl create --context admin --user shop --read ads-ids --yes")
