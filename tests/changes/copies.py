@@ -56,7 +56,9 @@ class Query:
 
     def apply(self, records):
         self._records += records
-        topics = SimpleNamespace(table_records=lambda *_: [self._records], appended=lambda _: (), partition_count=lambda _: 2)
+        topics = SimpleNamespace(
+            table_records=lambda *_: [self._records], appended=lambda _: (), partition_count=lambda _: 2, short_id=lambda _: ""
+        )
         try:
             batches = DeclaredSource(self._source, None, topics, Formats(), None, run := Run(), CopySpace())._captured_rows({}, [0, 1])
             self._rows = [row for batch in batches for row in zip(*(array.to_pylist() for array in batch.arrays), strict=True)]

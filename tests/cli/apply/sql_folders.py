@@ -31,7 +31,8 @@ def sql_folder(rng, prefix, topics):
         guarantee = sometimes(None, ("processing.guarantee", "exactly_once_v2"))
         add("STREAM", "copy", f"AS SELECT {sometimes('*', 'k, n')} FROM @events{where()}", setting=guarantee)
         kind, aggregate = sometimes("TABLE", "MATERIALIZED VIEW", chance=0.05), sometimes("COUNT(*)", "SUM(n)", chance=0.05)
-        add(kind, "counts", f"AS SELECT k, {aggregate} AS c FROM @events{where()} GROUP BY k")
+        dialect = ("ksql.dialect", "ksqldb") if kind == "TABLE" else None
+        add(kind, "counts", f"AS SELECT k, {aggregate} AS c FROM @events{where()} GROUP BY k", setting=dialect)
         has_plain = add("VIEW", "plain", f"AS SELECT * FROM @events{where()}")
         source = sometimes("@events", "@plain") if has_plain else "@events"
         setting = sometimes(None, ("ksql.arithmetic", "ksqldb"), *[("ksql.dialect", "standard")] * (source == "@events"))

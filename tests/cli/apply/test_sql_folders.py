@@ -133,9 +133,9 @@ def test_invalid_folders_are_rejected_with_file_and_line(site):
         "CREATE VIEW v AS\nSELEC 1;": "a.sql:3: ",
         "SET 'ksql.dialekt' = 'standard';": "a.sql:2: .*ksql.dialect",
         EVENTS: "a.sql:2: @events is already defined at a.sql:1",
-        "CREATE VIEW v AS SELECT * FROM w;\nCREATE VIEW w AS SELECT * FROM v;": r"read each other: .*W \(a.sql:3\)",
+        "CREATE VIEW v AS SELECT * FROM w;\nCREATE VIEW w AS SELECT * FROM v;": r"read each other: .*w \(a.sql:3\)",
         "CREATE TYPE t AS ARRAY<t>;": "a.sql:2: Cannot resolve unknown type",
-        TOTALS.replace("SUM(n)", "\nSUM(m)") + "CREATE INDEX ON @totals (total);": r"^a.sql:3: .*\bM\b.*$",
+        TOTALS.replace("SUM(n)", "\nSUM(m)") + "CREATE INDEX ON @totals (total);": r"^a.sql:3: .*\bm\b.*$",
         COPY.replace(" AS", " WITH (REPLICAS=3) AS"): "needs 3 brokers",
     }
     for text, expected in cases.items():
@@ -234,7 +234,7 @@ def test_a_sink_topic_is_compared_with_its_statement(site, broker):
     admin.incremental_alter_configs([view_topic])[view_topic].result()
     admin.delete_topics([topic])[topic].result()
     eventually(lambda: [type(problem) for problem in site.plan(folder).problems], [ApplyError, ApplyError])
-    assert re.search("needs cleanup.policy=compact.*\n.*@COPY was deleted", site.problems(folder))
+    assert re.search("needs cleanup.policy=compact.*\n.*@COPY of @copy was deleted", site.problems(folder))
 
 
 def test_a_topic_cannot_grow_under_a_query_with_state(site):

@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from odradek.base.errors import ExplainedError
+from odradek.base.sql_labels import sql_label
 from odradek.cli.common.chosen_cluster import CONNECT_URL, SQL_URL
 from odradek.cli.common.context_services import ContextServices
 from odradek.security.sentences import quoted, who
@@ -44,7 +45,8 @@ class StoppedWork(NamedTuple):
     def lines(self) -> list[str]:
         lines = []
         for work in self.found:
-            subject = f"the {work.kind} {quoted(work.name)}"
+            name = work.name if work.kind in ("connector", "query") else sql_label(work.name)
+            subject = f"the {work.kind} {quoted(name)}"
             if work.owner == self.principal:
                 lines.append(f"stops {subject}" + f"; {_RETAINS_WAL}" * work.retains_wal)
             else:

@@ -43,10 +43,10 @@ def check_folder(create):
     for command in ("delete shop-db.public.orders", "truncate shop-db.public.orders", "delete shop-db.transaction"):
         for flag, code in (("--dry-run", 0), ("--yes", 1)):
             ran = run_line(f"odradek topic {command} {flag}")
-            assert (ran.code, "of source DB" in ran.err) == (code, True), ran
+            assert (ran.code, "of source db" in ran.err) == (code, True), ran
     Path("grown").mkdir()
     Path("grown/topics.yaml").write_text("topics: {shop-db.public.orders: {partitions: 3, config: {cleanup.policy: compact}}}")
-    assert "holds the rows of source DB" in run_line("odradek apply grown --dry-run").err
+    assert "holds the rows of source db" in run_line("odradek apply grown --dry-run").err
 
     succeeds(f"connect transfer {connector} --to admin")
     assert "belongs to User:admin; elsewhere it will belong to User:shop" in succeeds("export transferred")
@@ -54,9 +54,9 @@ def check_folder(create):
 
     succeeds(f"connect pause {connector}")
     wait_until(lambda: "PAUSED" in sql("admin", "SHOW SOURCES"))
-    assert "source DB has the state PAUSED" in succeeds("apply folder --check")
+    assert "source db has the state PAUSED" in succeeds("apply folder --check")
     assert run_line("odradek apply folder --check --require-running").code == 1
-    assert "source DB is paused" in succeeds("export paused")
+    assert "source db is paused" in succeeds("export paused")
     succeeds(f"connect resume {connector}")
     sql("admin", "DROP VIEW every")
 
@@ -99,7 +99,7 @@ def check_sinks(target):
 def check_catalog(port):
     """The reader of one table sees the source's owner, and exports none of its indexes."""
     sql("shop", "CREATE INDEX by_id ON db.orders (id)")
-    assert "BY_ID" in succeeds("export of-reader --context ads")
+    assert "by_id" in succeeds("export of-reader --context ads")
     assert not Path("of-reader/sql/by_id.sql").exists()
     login = {"user": "ads", "password": "team-password", "sslmode": "require"}
     for database in ("db", "standard"):
@@ -129,7 +129,7 @@ def check_revocation(url):
         ("materialized view", "TWICE", "User:ads"),
         ("connector", "shop-feed", "User:shop"),
     ], ran
-    assert "stops the source DB; its replication slot retains" in ran.err
+    assert "stops the source db; its replication slot retains" in ran.err
 
     listed = wait_until(lambda: sql("admin", "DESCRIBE SOURCE db"), accept=lambda text: "FAILED" in text)
     assert "bytes of WAL retained" in listed

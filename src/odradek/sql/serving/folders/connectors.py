@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from odradek.base.sql_labels import sql_label
 from odradek.sql.errors import SqlError
 from odradek.sql.runtime.server.managed_connector import ManagedConnector
 from odradek.sql.serving.folders.definitions import Definition
@@ -17,7 +18,7 @@ def connector_owner(existing: Definition, trial: Trial) -> str | None:
 
 def connector_notes(existing: Definition, trial: Trial) -> Iterator[str]:
     """What an export of the definition cannot state about its connector."""
-    connector, subject, owner = _connector(existing, trial), f"the {existing.kind} {existing.name}", existing.owner
+    connector, subject, owner = _connector(existing, trial), f"the {existing.kind} {sql_label(existing.name)}", existing.owner
     try:
         state, _ = trial.wait(connector.state())
         actual_owner = None if owner is None else trial.wait(connector.owner())

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 
+from odradek.base.sql_labels import sql_label
 from odradek.sql.errors import SqlError
 from odradek.sql.language.dialect import KSQLDB
 from odradek.sql.language.syntax import statements as s
@@ -44,7 +45,7 @@ def export_folder(trial: Trial) -> Export:
         f"{name} no longer gives the existing definition; see its comment" for name, text in files.items() if text.startswith(_DIFFERS)
     ]
     notes += [
-        f"the source {source.name} is exported without its password; to create it elsewhere, add WITH (PASSWORD = '...') "
+        f"the source {sql_label(source.name)} is exported without its password; to create it elsewhere, add WITH (PASSWORD = '...') "
         "with a variable, or with a reference such as ${env:NAME} if the Connect worker has that config provider"
         for source in definitions
         if isinstance(source.statement, s.CreateDatabaseSource) and source.statement.password is None
@@ -54,11 +55,11 @@ def export_folder(trial: Trial) -> Export:
             notes += export_notes(definition.name, trial)
         if isinstance(definition.statement, s.CreateDatabaseSource | s.CreateSink):
             notes += connector_notes(definition, trial)
-    unowned = [one.name for one in definitions if one.owner is None and one.kind != "index"]
+    unowned = [sql_label(one.name) for one in definitions if one.owner is None and one.kind != "index"]
     if unowned and trial.permissions.caller.has_acls:
         notes.append(f"these definitions have no owner, so elsewhere they will belong to the user who applies them: {', '.join(unowned)}")
     notes += [
-        f"the query of {one.name} was terminated, or is another user's, but it will run in another cluster"
+        f"the query of {sql_label(one.name)} was terminated, or is another user's, but it will run in another cluster"
         for one in definitions
         if isinstance(one.statement, s.CreateAsSelect) and one.query_id is None
     ]
@@ -68,7 +69,7 @@ def export_folder(trial: Trial) -> Export:
     shared = {name for name, source in catalog.sources.items() if source.is_derived and name not in exported}
     shared.update(definition.name for definition in visible if definition.key in foreign)
     if shared:
-        notes.append(f"omitted SQL definitions, because they are other users': {', '.join(sorted(shared))}")
+        notes.append(f"omitted SQL definitions, because they are other users': {', '.join(sorted(map(sql_label, shared)))}")
     own_sinks = {source.topic for name, source in catalog.sources.items() if source.is_derived and name in exported}
     return Export(files, trial.footprint(), [*notes, *_sampling_notes(trial, exported)], own_sinks)
 
@@ -99,7 +100,8 @@ def _sampling_notes(trial: Trial, exported: set[str]) -> Iterator[str]:
             continue
         for topic in sorted({one.name for one in nodes_of(query) if isinstance(one, SourceRef) and one.is_topic}):
             if not (registry and registry.latest(f"{topic}-value")):
-                yield f"view {name} infers its columns from the records of {topic}; for an empty cluster, declare them with CREATE STREAM"
+                remedy = "for an empty cluster, declare them with CREATE STREAM"
+                yield f"view {sql_label(name)} infers its columns from the records of {topic}; {remedy}"
 
 
 def _file(existing: Definition, trial: Trial) -> str:

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
+from odradek.base.sql_labels import sql_label
 from odradek.changes.sink_config import OMITTED_PATH, SECRET_NAMES
 from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.sinks import Sink
@@ -51,7 +52,7 @@ def plan_sink(statement: CreateSink, settings: dict[str, str], trial: Trial) -> 
     owner = None if current is not None else principal_of(trial.state.sink_owners[sink.name])
     step.owner = owner if is_new else None
     if current is None:
-        step.costs.append(f"copies all rows of {sink.relation} to {sink.url}")
+        step.costs.append(f"copies all rows of {sql_label(sink.relation)} to {sink.url}")
     elif config != current:
         step.costs.append("restarts its connector, which continues where it was")
     if not _has_real_relation(sink, trial):
@@ -69,17 +70,19 @@ def plan_sink(statement: CreateSink, settings: dict[str, str], trial: Trial) -> 
 def export_notes(name: str, trial: Trial) -> Iterator[str]:
     """What the sink's statement does not reproduce elsewhere."""
     sink = trial.state.catalog.sinks[name]
+    label = sql_label(name)
     if OMITTED_PATH in sink.url:
-        yield f"the sink {name} is exported without the path of its URL; to create it elsewhere, add the path, such as with a variable"
+        yield f"the sink {label} is exported without the path of its URL; to create it elsewhere, add the path, such as with a variable"
     elif sink.options.keys().isdisjoint(SECRET_NAMES):
         yield (
-            f"the sink {name} is exported without secrets; if its target needs one elsewhere, add WITH (PASSWORD = '...') "
+            f"the sink {label} is exported without secrets; if its target needs one elsewhere, add WITH (PASSWORD = '...') "
             "with a variable, or with a reference such as ${env:NAME} if the Connect worker has that config provider"
         )
     if sink.kind == "view" and sink.relation != sink.first_relation and sink.table_name is None:
-        yield f"the view of the sink {name} was named {sink.first_relation}, like its copy; elsewhere the copy will have the new name"
+        former = sql_label(sink.first_relation)
+        yield f"the view of the sink {label} was named {former}, like its copy; elsewhere the copy will have the new name"
     if sink.problem is not None:
-        yield f"the sink {name} cannot be created elsewhere, because {sink.problem}"
+        yield f"the sink {label} cannot be created elsewhere, because {sink.problem}"
 
 
 def _has_real_relation(sink: Sink, trial: Trial) -> bool:
