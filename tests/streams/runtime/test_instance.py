@@ -7,7 +7,7 @@ import shutil
 import pytest
 
 from odradek.base.identifiers import EARLIEST_TIMESTAMP
-from odradek.client import NewTopic, TopicPartition
+from odradek.client import NewTopic, Producer, TopicPartition
 from odradek.streams import Materialized, ProcessingError
 from odradek.streams.assignment.partitions import AssignmentError, MissingSourceTopics
 from odradek.streams.assignment.task_id import HostInfo
@@ -245,6 +245,36 @@ async def test_a_global_table_is_loaded_first_and_kept_up_to_date(kafka):
             await kafka.write(["new"], names, keys=["new"])
             await until(lambda: _equals(instance.call(size), [[501]]))
             await asyncio.sleep(0.2)
+
+
+@pytest.mark.parametrize(
+    ("settings", "in_memory"), [({}, False), ({}, True), ({"state.backend": "rocksdb"}, False)], ids=["sqlite", "memory", "rocksdb"]
+)
+@in_loop
+async def test_a_global_table_keeps_the_newest_row_of_a_key_that_is_in_two_partitions(kafka, settings, in_memory):
+    names = f"names.{kafka.name}"
+    await kafka.create(2, names)
+    app = kafka.app(settings)
+    app.global_table(names, Materialized("names", in_memory=in_memory), value=str)
+
+    async def write(*rows):
+        async with Producer(kafka.bootstrap) as producer:
+            for key, value, partition, timestamp_ms in rows:
+                await producer.send(names, value, key=key, partition=partition, timestamp_ms=timestamp_ms)
+
+    async def rows_on_start():
+        async with app.start() as instance:
+            await instance.wait_until_running()
+            (rows,) = await instance.call(lambda worker: dict(worker.local_stores("names")[0].items()))
+            return rows
+
+    for old, new in ((0, 1), (1, 0)):
+        await write((f"updated in {new}", "old", old, 10), (f"updated in {new}", "new", new, 20))
+        await write((f"deleted in {new}", "old", old, 10), (f"deleted in {new}", None, new, 20))
+    expected = {"updated in 0": "new", "updated in 1": "new"}
+    assert await rows_on_start() == expected
+    await write(("updated in 0", "late", 1, 15), ("deleted in 0", "late", 1, 15), ("updated in 1", "newest", 0, 30))
+    assert await rows_on_start() == expected | {"updated in 1": "newest"}
 
 
 @in_loop

@@ -21,6 +21,7 @@ from odradek.streams.settings import CACHE_BYTES, DEFAULT_DSL_STORE, DESERIALIZA
 from odradek.streams.stores.backend import Backend
 from odradek.streams.stores.store import StateStore, StoreSpec
 from odradek.streams.topology.nodes import SinkNode
+from odradek.streams.topology.realignment import global_tables_topology
 from odradek.streams.topology.topology import SubTopology, Topology
 from odradek.streams.watermarks.plan import WatermarkPlan
 
@@ -40,6 +41,8 @@ class TaskFactory:
     def __init__(self, topology: Topology, clients: Clients, directory: StateDirectory, handlers: ErrorHandlers, pacer: Pacer) -> None:
         self.topology = topology
         self.parts = {part.id: part for part in topology.sub_topologies()}
+        self._global_topology = global_tables_topology(topology) if topology.global_stores else topology
+        self.global_parts = [part for part in self._global_topology.sub_topologies() if part.is_global]
         self.global_stores: dict[str, StateStore] = {}
         self.partition_counts = dict.fromkeys(_self_partitioned_topics(topology), 0)
         self._settings = settings = clients.settings
@@ -63,8 +66,8 @@ class TaskFactory:
         return self._state(str(task_id), part, task_id.partition, changelogs)
 
     def global_state(self, part: SubTopology, partitions: Collection[TopicPartition]) -> TaskState:
-        """Each worker has its own copy of a global store."""
-        (spec,) = part.stores.values()
+        """Each worker has its own copy of a global store. `part` is one of `global_parts`."""
+        (spec,) = (spec for spec in part.stores.values() if spec.name in self.topology.global_stores)
         return self._state(f"global-{self._clients.worker_number}-{part.id}", part, 0, dict.fromkeys(partitions, spec))
 
     def _state(self, name: str, part: SubTopology, partition: int, changelogs: Mapping[TopicPartition, StoreSpec]) -> TaskState:
@@ -104,7 +107,7 @@ class TaskFactory:
             pacer=self._pacer,
             late_topic=self._settings[LATE_TOPIC],
         )
-        return Task(self.topology, part, partition, environment)
+        return Task(self._global_topology if part.is_global else self.topology, part, partition, environment)
 
     def _partition_count(self, topic: str) -> int:
         if count := self.partition_counts.setdefault(topic, 0):

@@ -66,6 +66,20 @@ def single_task_topology(program: Topology, partitioned_topics: Collection[str])
     return topology
 
 
+def global_tables_topology(program: Topology) -> Topology:
+    """For the tasks of global stores, which read all partitions. A topic can gain partitions while they run."""
+    topology = _copied(program)
+    global_parts = (part for part in program.sub_topologies() if part.is_global)
+    for part in global_parts:
+        source = part.nodes[0]
+        if isinstance(source, SourceNode) and has_row_versions(program, source):
+            (rows,) = part.stores.values()
+            versions_name = _keep_newest_rows(topology, source, source.name)
+            topology.stores[versions_name] = replace(topology.stores[versions_name], logging=False, in_memory=rows.in_memory)
+    topology.nodes = _sorted_nodes(topology)
+    return topology
+
+
 def _copied(program: Topology) -> Topology:
     topology = copy(program)
     topology.nodes = {name: copy(node) for name, node in program.nodes.items()}

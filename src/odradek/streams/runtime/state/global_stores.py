@@ -29,7 +29,7 @@ class GlobalStores:
 
     async def load(self) -> None:
         """Return when every store has reached the end of its topic. The reader must be running."""
-        for part in (one for one in self._factory.parts.values() if one.is_global):
+        for part in self._factory.global_parts:
             topics = (await self._admin.describe_topics(part.source_topics)).topics
             if missing := [name for name in part.source_topics if name not in topics or not topics[name].partitions]:
                 raise MissingSourceTopics(f"the topic {missing[0]} of a global store does not exist, or this user may not describe it")
