@@ -12,7 +12,7 @@ from odradek.client.admin.admin import Admin
 from odradek.client.admin.core.offset_calls import FetchOffsets
 from odradek.client.blocking import Producer, ShareConsumer
 from odradek.client.connection.requester import Deadline
-from odradek.worker import Worker
+from odradek.worker import Worker, send
 from tests.access.cluster import acl, secured_cluster
 from tests.support.polling import TIMEOUT_S, wait_until
 from tests.support.shell_line import run_line
@@ -120,3 +120,39 @@ def test_denied_worker_prints_the_one_command_that_allows_it(secured, held):
     cluster.set_acls("alice", acl("alice", "READ", f"{name}.dlq"))
     secured.follow(run_line(retry).err)
     assert run_line(retry).out == "1 record retried\n"
+
+
+@pytest.mark.parametrize(("verb", "held"), [("purge", ""), ("retry --all", ""), ("retry --all", "topic"), ("retry --all", "group")])
+def test_reader_of_a_dlq_gets_the_command_for_the_remaining_acls(secured, verb, held):
+    cluster, name = secured.cluster, f"reader-{verb.split()[0]}-{held}"
+    secured.write(name, "not JSON", "not JSON either")
+    worker = Worker(print, name, group_id=name, value=dict, settings=cluster.client("admin"))
+    asyncio.run(worker.serve(until_caught_up=True))
+    assert run_line(f"odradek dlq discard {name}.dlq 0:0 --yes --context admin").code == 0
+    rights = {"topic": acl("alice", "WRITE", name), "group": acl("alice", "DESCRIBE", name, GROUP)}
+    reads = acl("alice", "READ", f"{name}.dlq"), acl("alice", "READ", f"{name}.dead-letters", GROUP)
+    cluster.set_acls("alice", *reads, *(rights[word] for word in held.split()))
+
+    line = f"odradek dlq {verb} {name}.dlq --yes --context alice"
+    secured.follow(run_line(line).err)
+    allowed = run_line(line)
+    assert allowed.code == 0, allowed.err
+
+
+def test_worker_with_a_denied_output_logs_the_command_and_continues_after_it(secured, caplog):
+    cluster = secured.cluster
+    secured.write("billing", "order")
+    secured.write("invoices")
+    inputs = acl("alice", "READ", "billing"), acl("alice", "READ", "billing", GROUP)
+    cluster.set_acls("alice", *inputs, acl("alice", "CREATE", "billing.dlq"), acl("alice", "WRITE", "billing.dlq"))
+    worker = Worker(lambda record: send("invoices", record.value), "billing", group_id="billing", settings=cluster.client("alice"))
+
+    def follow_first_warning():
+        wait_until(lambda: "an attempt failed" in caplog.text)
+        secured.follow(next(message for message in caplog.messages if "an attempt failed" in message))
+
+    async def run():
+        await asyncio.gather(worker.serve(until_caught_up=True), asyncio.to_thread(follow_first_warning))
+
+    asyncio.run(run())
+    assert run_line("odradek consume invoices -e --context admin").out == "order\n"

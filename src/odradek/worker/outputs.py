@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextvars import ContextVar
 from typing import Any, Final, NamedTuple, final
 
 from odradek.base.errors import Misuse
-from odradek.client.errors import BufferFull
+from odradek.client.errors import BrokerError, BufferFull
+from odradek.client.grants import DenialWithAdvice, grant_advice, is_denial
 from odradek.client.producer.core.record_parts import Headers, as_bytes, headers_of
 from odradek.client.producer.delivery import Delivery
 from odradek.client.producer.producer import Producer
@@ -69,13 +70,25 @@ def send(
 class OutputWriter:
     """The producer starts with the first output, so a worker without outputs needs no permission to write."""
 
-    def __init__(self, producer: Producer) -> None:
+    def __init__(self, producer: Producer, settings: Mapping[str, object]) -> None:
+        """`settings` are those of the producer."""
         self._producer = producer
+        self._settings = settings
         self._is_started = False
         self._starting = asyncio.Lock()
 
     async def write(self, outputs: Sequence[Output]) -> None:
         """Return when all records are acknowledged. Raises ClientError or Misuse."""
+        try:
+            await self._write(outputs)
+        except BrokerError as error:
+            if not is_denial(error):
+                raise
+            topics = sorted({output.topic for output in outputs})
+            advice = grant_advice(self._settings, [("--write", topic) for topic in topics])
+            raise DenialWithAdvice(error.code, f"not authorized to write the handler's output; {advice}") from error
+
+    async def _write(self, outputs: Sequence[Output]) -> None:
         async with self._starting:
             if not self._is_started:
                 await self._producer.start()

@@ -81,9 +81,8 @@ class Session:
         self._loop = asyncio.get_running_loop()
         try:
             async with AsyncExitStack() as stack:
-                producer = Producer(
-                    settings=self.settings.producer(self.job.producer_settings), token=self.job.token, on_failure=log_failure
-                )
+                producer_settings = self.settings.producer(self.job.producer_settings)
+                producer = Producer(settings=producer_settings, token=self.job.token, on_failure=log_failure)
                 admin = await stack.enter_async_context(Admin(settings=self.settings.admin, token=self.job.token))
                 if self._has_server:
                     with import_hint("the HTTP server of a worker", "worker"):
@@ -94,7 +93,8 @@ class Session:
                     return
                 if self.job.lifespan is not None:
                     await stack.enter_async_context(self.job.lifespan())
-                calls = HandlerCalls(self.job.handler, self.job.serialize, OutputWriter(producer), self.job.options.timeout_s)
+                writer = OutputWriter(producer, producer_settings)
+                calls = HandlerCalls(self.job.handler, self.job.serialize, writer, self.job.options.timeout_s)
                 stack.push_async_callback(calls.close)
                 await self._consume(calls)
         except BrokerError as error:

@@ -12,6 +12,7 @@ from odradek.cli.dlq.arguments import add_connection_arguments
 from odradek.cli.dlq.topic_scan import TopicScan, with_scan
 from odradek.cli.topic.arguments import refused, results
 from odradek.client.dead_letters.core.selection import IdRange, Selection
+from odradek.client.grants import is_denial
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -28,6 +29,8 @@ def run(options: argparse.Namespace) -> int:
         if deletions and not is_wanted(options, f"Delete {sum(counts.values()):,} offsets of resolved records from {options.topic}?"):
             return not_wanted()
         errors = (await scan.admin.delete_records(deletions)).refused if deletions else {}
+        for denial in filter(is_denial, errors.values()):
+            raise denial
         rows: list[dict[str, object]] = [
             {
                 "topic": partition.topic,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Sequence
 
+from odradek.base.error_codes import ErrorCode
 from odradek.cli.dlq.formats import printable, records_text
 from odradek.cli.dlq.resolving import Selected
 from odradek.cli.dlq.topic_scan import TopicScan
@@ -13,9 +14,10 @@ from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.group_description import CONSUMER_PROTOCOL_TYPE, EMPTY, SHARE, STREAMS
 from odradek.client.admin.core.share_group_calls import FetchShareStarts
 from odradek.client.connection.requester import Deadline
-from odradek.client.dead_letters.core.letter import OwnerKind
+from odradek.client.dead_letters.core.letter import Owner, OwnerKind
 from odradek.client.dead_letters.core.retry_route import GroupTopics, RetryRoute
 from odradek.client.dead_letters.retention import visible_settings
+from odradek.client.errors import BrokerError
 from odradek.toolkit.dead_letters.requeuing import TIMEOUT_S
 from odradek.toolkit.dead_letters.resending import reject_followed_tables
 
@@ -30,10 +32,14 @@ async def checked_route(scan: TopicScan, selected: Selected) -> RetryRoute:
     if selected.without_origin_count:
         what = f"the headers of {records_text(selected.without_origin_count)} have no origin"
         raise CommandFailed(what, help_line="select the others with --origin")
-    route = RetryRoute(scan.topic.name, owner.name, await _group_topics(admin))
+    route = RetryRoute(scan.topic.name, owner.name, await _group_topics(admin, owner))
     targets = sorted({route.target(origin.topic) for origin in selected.origins})
     scan.access.targets = targets
-    route.check(selected.origins, (await admin.describe_topics(targets)).topics)
+    topics = (await admin.describe_topics(targets)).topics
+    for name, topic in topics.items():
+        if topic.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
+            raise BrokerError(topic.error_code, f'the records cannot be written to the topic "{name}"')
+    route.check(selected.origins, topics)
     await reject_followed_tables(admin, route, targets)
     print(f"note: the records are appended to {', '.join(targets)}, after any newer records with the same key", file=sys.stderr)
     advice = f"create the topic {route.retry_topic} and add it to the worker's topics"
@@ -66,10 +72,13 @@ async def _compacted(admin: AdminClient, topics: Sequence[str]) -> list[str]:
     return compacted
 
 
-async def _group_topics(admin: AdminClient) -> dict[str, GroupTopics]:
+async def _group_topics(admin: AdminClient, owner: Owner) -> dict[str, GroupTopics]:
     listed = await admin.list_groups()
     share_ids = [group.group_id for group in listed if group.type == SHARE]
     other_ids = [group.group_id for group in listed if group.type != SHARE]
+    if owner.kind is OwnerKind.GROUP and owner.name not in other_ids:
+        # The list omits a group that the user may not describe, whereas a request for its offsets is denied.
+        other_ids.append(owner.name)
     partitions = {name: set(offsets) for name, offsets in (await admin.committed_offsets(other_ids)).all().items()}
     if share_ids:
         # An empty retry topic has no start offset yet.
