@@ -142,6 +142,18 @@ def test_typed_iceberg_column_becomes_text_for_a_decimal_of_over_38_digits(regis
     assert rows["value"].to_pylist() == [{"total": text, "parts": [("a", text)], "fee": Decimal(1)} for text in totals]
 
 
+def test_typed_iceberg_column_becomes_text_for_nanoseconds(registry, tmp_path):
+    nanos = {"type": "long", "logicalType": "timestamp-nanos"}
+    serde = AvroSerde(registry, record(at=nanos, coarse=nanos))
+    values = [serde.serialize("fine", {"at": count, "coarse": 2_000}) for count in (1_000, 1_001)]
+
+    _, rows = committed(tmp_path, *values, registered=RegisteredValues(registry), form=Form.SCHEMA, topic="fine")
+
+    times = [(row["at"], row["coarse"].microsecond) for row in rows["value"].to_pylist()]
+    assert times == [("1970-01-01T00:00:00.000001+00:00", 2), ("1970-01-01T00:00:00.000001001+00:00", 2)]
+    assert rows["value_bytes"].null_count == 2
+
+
 @pytest.mark.parametrize("form", [Form.AUTO, Form.SCHEMA])
 def test_iceberg_table_follows_a_rename_and_warns_about_a_new_default(registry, tmp_path, caplog, form):
     options = {"registered": RegisteredValues(registry), "form": form, "topic": (topic := f"renamed-{form}")}

@@ -180,11 +180,11 @@ class RegisteredValues:
     def _typed_column(
         self, topic: str, raw: pa.Table, part: str, column: pa.DataType, may_grow: bool, misfits: Counter[str]
     ) -> tuple[Any, Any]:
-        """Return the column, and the bytes of its misfits and of the values whose times it truncates."""
+        """Return the column, and the bytes of its misfits."""
         chunks = []
         keeps_bytes: list[bool] = []
 
-        paths: set[str | None] = set()
+        paths: set[str] = set()
         reader, found = self._reader(topic, part, column, True, may_grow), Counter[str]()
         for start in range(0, len(raw), CHUNK_RECORDS):
             decoded = list(_decoded(reader, topic, raw.slice(start, CHUNK_RECORDS), part))
@@ -198,7 +198,7 @@ class RegisteredValues:
                 fitted.append(one and fits[one[0]](one[1]))
                 keeps_bytes.append(one is None or bool(paths))
                 if paths:
-                    found.update(filter(None, paths))
+                    found.update(paths)
                     paths.clear()
             found[part] += decoded.count(None)
             chunks.append(typed_array(fitted, column))

@@ -133,8 +133,8 @@ def typed_array(fitted: Sequence[Any], column: pa.DataType) -> pa.Array:
     return pa.array(fitted, with_types_replaced(column, {pa.uuid(): pa.binary(16)})).cast(column)
 
 
-def fitter(type_: Type, column: pa.DataType, on_misfit: Callable[[str | None], None], path: str) -> Convert:
-    """Return the function that prepares a value for `typed_array`. `on_misfit` receives a misfit's path, or None for a truncated time."""
+def fitter(type_: Type, column: pa.DataType, on_misfit: Callable[[str], None], path: str) -> Convert:
+    """Return the function that prepares a value for `typed_array`. `on_misfit` receives a misfit's path."""
     fit = _fitter(type_, column, on_misfit, path)
 
     def fit_or_null(value: Any) -> Any:
@@ -147,7 +147,7 @@ def fitter(type_: Type, column: pa.DataType, on_misfit: Callable[[str | None], N
     return fit_or_null
 
 
-def _fitter(type_: Type, column: pa.DataType, on_misfit: Callable[[str | None], Any], path: str) -> Convert | None:
+def _fitter(type_: Type, column: pa.DataType, on_misfit: Callable[[str], Any], path: str) -> Convert | None:
     kind, types = type_.kind, pa.types
     if is_number_or_text(type_) and (types.is_decimal(column) or (types.is_string(column) and marked_type(type_))):
         as_column = str if types.is_string(column) else _text_fitter(column, on_misfit, path)
@@ -175,7 +175,7 @@ def _fitter(type_: Type, column: pa.DataType, on_misfit: Callable[[str | None], 
     if (kind == "time" and types.is_time(column)) or (
         kind == "timestamp" and types.is_timestamp(column) and type_.is_local != bool(column.tz)
     ):
-        return _time(type_, PER_SECOND[column.unit], lambda: on_misfit(None))
+        return _time(type_, PER_SECOND[column.unit])
     return _scalar(type_, column)
 
 
@@ -187,7 +187,7 @@ def _text_type(column: pa.DataType) -> Type | None:
     return ({arrow: type_ for type_, arrow in TIME_COLUMNS.items()} | others).get(column)
 
 
-def _text_fitter(column: pa.DataType, on_misfit: Callable[[str | None], Any], path: str) -> Convert | None:
+def _text_fitter(column: pa.DataType, on_misfit: Callable[[str], Any], path: str) -> Convert | None:
     type_ = _text_type(column)
     assert type_ is not None
     fit = _within(-(2**63), 2**63) if type_ is typed_text.DURATION else _fitter(type_, column, on_misfit, path)
@@ -214,15 +214,13 @@ def _text(type_: Type) -> Convert:
     return str.encode if type_.kind == "string" else text
 
 
-def _time(type_: Type, per_second: int, on_truncation: Callable[[], None]) -> Convert:
+def _time(type_: Type, per_second: int) -> Convert:
     days, own_per_second = range(1) if type_.kind == "time" else _DAYS, PER_SECOND[type_.unit]
     check = _within(max(days.start * 86_400 * per_second, -(2**63)), min(days.stop * 86_400 * per_second, 2**63))
 
     def fit(count: int) -> Any:
         whole, rest = divmod(count * per_second, own_per_second)
-        if rest:
-            on_truncation()
-        return check(whole)
+        return _misfit(count) if rest else check(whole)
 
     return fit
 

@@ -27,6 +27,11 @@ def listed(name, value):
     return value
 
 
+def in_microseconds(kind, nanos):
+    """The matrix does not widen columns, so a finer time is a misfit."""
+    return listed("iceberg-nanoseconds", None) if nanos % 1_000 else (kind, nanos)
+
+
 def sample(given, table=ABSENT, **views):
     return dict.fromkeys(VIEWS, given) | ({} if table is ABSENT else {"parquet": table, "iceberg": table}) | views
 
@@ -184,7 +189,7 @@ class Avro(Generator):
         def draw():
             if unit == "nanos":
                 count = self.integer(64)
-                return sample(count, parquet=(kind, count), iceberg=listed("iceberg-microseconds", (kind, count - count % 1_000)))
+                return sample(count, parquet=(kind, count), iceberg=in_microseconds(kind, count))
             low, high = (0, 86_400) if kind == "time" else (-62_135_596_800, 253_402_300_800)
             count = self.between(low * 10**6 // step, high * 10**6 // step - 1)
             instant = EPOCH + timedelta(microseconds=count * step)
@@ -305,7 +310,7 @@ class Protobuf(Generator):
         return sample(
             message(nanos),
             parquet=(kind, nanos),
-            iceberg=listed("iceberg-microseconds", (kind, nanos - nanos % 1_000)),
+            iceberg=in_microseconds(kind, nanos),
             sql=listed("sql-milliseconds", nanos // 10**6),
             from_sql=message(nanos - nanos % 10**6),
             connect=instant.time() if kind == "time" else instant,

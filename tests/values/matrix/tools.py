@@ -147,12 +147,12 @@ class Tools:
 
     def check_parquet(self, record, view="parquet"):
         rows, part = self.kept(view, lambda: self.stored(view == "iceberg")), self.case.part
-        is_truncated = repr(record.views[view]) != repr(record.views["parquet"])
+        is_misfit = repr(record.views[view]) != repr(record.views["parquet"])
         expected = record.views[view]
         if view == "iceberg" and self.case.seed % CASES_PER_TABLE == 0:
             expected = listed("iceberg-null-list", _with_empty_lists(expected, rows[part].type))
         found = [_cell(rows[name][self.offset(record)]) for name in (part, f"{part}_bytes")]
-        return found, [expected, record.data if is_truncated else None]
+        return found, [expected, record.data if is_misfit else None]
 
     def check_iceberg(self, record):
         return self.check_parquet(record, "iceberg")
