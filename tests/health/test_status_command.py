@@ -9,7 +9,7 @@ import pytest
 
 from odradek.cli.main import argument_parser
 from odradek.cli.status import run as status_command
-from odradek.health import platform
+from odradek.health import nodes, platform
 from odradek.testing import Kafka, KafkaCluster
 from tests.support.polling import wait_until
 from tests.support.shell_line import commands_of, output_of, run_line
@@ -94,6 +94,25 @@ def verdict(options=PATIENT):
         (command,) = commands_of(problem["command"])
         argument_parser(command.words[0]).parse_whole(command.words)
     return ran.code, {name: part["level"] for name, part in parts.items()}, problems
+
+
+@pytest.mark.parametrize(
+    ("reason", "command"),
+    [
+        ("a misfit. To continue, run: odradek topic alter a --set odradek.iceberg.keep.misfits=true", "topic alter a --set odradek."),
+        ("the catalog is unreachable", "status -o yaml"),
+    ],
+)
+def test_stalled_table_names_a_command_that_helps(serve, monkeypatch, reason, command):
+    async def stalled_tables(*_):
+        return {"a": reason}
+
+    monkeypatch.setattr(nodes, "stalled_tables", stalled_tables)
+    serve()
+
+    _, _, (problem,) = verdict()
+
+    assert problem["command"].startswith(f"odradek {command}")
 
 
 def test_healthy_platform_has_one_line_for_each_part(serve):

@@ -7,6 +7,7 @@ warnings are those of `odradek cluster status`.
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
@@ -34,6 +35,7 @@ NAMES_MAX: Final = 3
 REPORTS_TIME_RATIO: Final = 0.7
 # An attempt that went to a frozen broker leaves time for one through another.
 QUORUM_ATTEMPT_TIME_RATIO: Final = 0.25
+_FINAL_COMMAND: Final = re.compile(r"run: odradek (topic alter \S+ --set \S+)$")
 _CLUSTER_STATUS: Final = ("cluster", "status")
 GRANT_MONITORING: Final = ("acl", "create", "--user", "USER", "--describe", "cluster:", "--describe-configs", "cluster:")
 
@@ -203,4 +205,10 @@ async def _check_tables(readings: Readings, line: Line, broker_id: int) -> None:
     if stalled:
         detail = abbreviated([f"{topic}: {reason}" for topic, reason in stalled.items()], NAMES_MAX)
         title = f"Iceberg tables are stalled on broker {broker_id}"
-        line.problems.append(Problem(Level.FAILING, title, detail, ("topic", "describe", min(stalled))))
+        line.problems.append(Problem(Level.FAILING, title, detail, _remedy_of(stalled[min(stalled)])))
+
+
+def _remedy_of(reason: str) -> Sequence[str]:
+    """The report shortens a long reason, which can end with a command. Its YAML form has the whole reason."""
+    found = _FINAL_COMMAND.search(reason)
+    return ("status", "-o", "yaml") if found is None else found[1].split()
