@@ -44,6 +44,12 @@ def test_subscription_error_has_the_written_name(orders, server, name, message):
         next(iter(subscription))
 
 
+def test_hint_lists_the_fields_of_a_topic_as_written(platform):
+    platform.send(b'{"userId": 1, "net": 2}')
+
+    assert "The columns are userId, net." in platform.read(f'SELECT missing FROM "{platform.topic}"')
+
+
 def test_json_of_show_has_the_names_of_its_dialect(orders, server):
     def names(sql):
         lines = []

@@ -171,10 +171,10 @@ class Namespace:
     def _unknown(self, reference: ColumnRef) -> UnknownColumn:
         sources = [one for one in self._sources if reference.source is None or one.alias.upper() == reference.source.upper()]
         hint = nearest(reference.name, (column.name for source in sources for column in source.columns))
-        visible = [column.name for source in sources for column in source.columns if column.name not in source.hidden]
+        visible = [column.label or column.name for source in sources for column in source.columns if column.name not in source.hidden]
         if hint is None and visible:
             hint = f"The columns are {', '.join(visible[:_LISTED_MAX])}{', ...' if len(visible) > _LISTED_MAX else '.'}"
-            if visible == ["ROWVALUE"]:
+            if [name.upper() for name in visible] == ["ROWVALUE"]:
                 hint += " The topic is empty, or its values have no fields."
         name = reference.name if reference.source is None else f"{reference.source}.{reference.name}"
         return UnknownColumn(reference.name, f"Column '{name}' cannot be resolved.", reference.position, hint)
