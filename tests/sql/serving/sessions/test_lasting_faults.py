@@ -164,6 +164,59 @@ def test_second_declaration_over_the_topic_of_a_running_query_has_its_faults(pla
     assert INCOMPLETE in platform.read("SELECT * FROM again")
 
 
+@pytest.mark.parametrize("statement", ["SHOW QUERIES", "TERMINATE ALL", "DROP STREAM numbers"])
+def test_topic_has_the_faults_of_its_query_without_a_declaration(platform, statement):
+    topic = create_faulty_topic(platform)
+    platform.sql.execute(statement)
+    platform.create_view("total", f'SELECT sum(n) AS n FROM "{topic}"')
+
+    assert INCOMPLETE in platform.read(f'SELECT sum(n) FROM "{topic}"')
+    assert INCOMPLETE in platform.view("total")
+    assert platform.published("total") != [('{"n":10}',)]
+
+
+def test_topic_of_a_healthy_query_is_readable_without_a_declaration(platform):
+    platform.send(1, 2)
+    platform.declare()
+    platform.sql.execute(f"CREATE STREAM copied WITH (KAFKA_TOPIC = '{platform.topic}-copy') AS SELECT n FROM clicks")
+    total = f'SELECT count(*) FROM "{platform.topic}-copy"'
+    eventually(lambda: platform.read(total), [(2,)])
+
+    platform.sql.execute("DROP STREAM copied")
+
+    assert platform.read(total) == [(2,)]
+
+
+def test_error_of_a_running_query_names_a_remedy(platform):
+    create_faulty_topic(platform)
+
+    assert "drop it with DELETE TOPIC" in platform.read("SELECT * FROM numbers")
+
+
+def test_recreated_topic_has_no_fault_but_a_view_of_the_former_one_does(platform, broker):
+    topic = create_faulty_topic(platform)
+    declare_again(platform, topic)
+    platform.create_view("total", "SELECT sum(n) AS n FROM again")
+    platform.sql.execute("DROP STREAM numbers")
+    assert f"`odradek topic delete {topic}`" in platform.read(f'SELECT * FROM "{topic}"')
+
+    Platform(broker, topic, platform.sql).recreate_topic()
+
+    assert platform.read("SELECT * FROM again") == []
+    assert platform.read(f'SELECT * FROM "{topic}"') == []
+    assert INCOMPLETE in platform.read("SELECT * FROM total")
+
+
+def test_null_group_key_keeps_its_cause_on_another_server(platform, broker, service, tmp_path):
+    platform.send(b'{"n": 1}')
+    platform.declare()
+    in_ksqldb(platform, "CREATE TABLE pages AS SELECT page, COUNT(*) AS views FROM clicks GROUP BY page")
+    eventually(lambda: platform.read("SELECT count(*) FROM ksql_processing_log"), [(1,)])
+
+    with sql_server(broker.bootstrap, tmp_path / "second", service) as other, connect(other.url, dialect="standard") as sql:
+        assert "GROUP BY COALESCE(page, value)" in fails(Platform(broker, platform.topic, sql), "pages")
+
+
 def test_topic_that_another_client_has_recreated_has_no_fault(platform, broker):
     topic = create_faulty_topic(platform)
     platform.sql.execute("DROP STREAM numbers")

@@ -9,6 +9,7 @@ from typing import Any
 
 from odradek.sql.engines.streaming.distinct_counts import add_member_store, stored_distinct_count
 from odradek.sql.engines.streaming.flow import Assembly, Flow, StreamFlow, TableFlow, View, picker
+from odradek.sql.engines.streaming.processing_log import NULL_GROUP_PREFIX
 from odradek.sql.engines.streaming.serdes import StateSerde
 from odradek.sql.language.analysis.scopes import referenced
 from odradek.sql.language.catalog.plan import Aggregate, Derived, Join, Write
@@ -33,7 +34,7 @@ def aggregate(assembly: Assembly, step: Aggregate, flow: Flow) -> TableFlow:
         index = key.index(None)
         expression = format_expression(step.group_by[index])
         message = (
-            f"Group-by column with index {index} resolved to null. The source row will be excluded from the table. "
+            f"{NULL_GROUP_PREFIX} {index} resolved to null. The source row will be excluded from the table. "
             f"Drop the table with DELETE TOPIC, and create it again: with GROUP BY COALESCE({expression}, value) to count such rows, "
             f"or with WHERE {expression} IS NOT NULL to skip them. A materialized view has a group for NULL."
         )

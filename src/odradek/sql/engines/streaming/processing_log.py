@@ -15,6 +15,7 @@ RowErrorHandler: TypeAlias = Callable[[str, BaseException | None, Row | None], N
 _MAX_CAUSES = 8
 # A string, which a label's limit may have cut short, or a number.
 _LITERAL: Final = re.compile(r"'(?:[^']|'')*(?:'|$)|(?<![\w$])[0-9]+(?:\.[0-9]+)?(?:[eE][+-]?[0-9]+)?")
+NULL_GROUP_PREFIX: Final = "Group-by column with index"
 _LABELS: Final = {
     "deserialization": "Failed to deserialize a record",
     "record": "Error processing a record",
@@ -81,6 +82,9 @@ def summary_of(message: str, causes: tuple[str, ...]) -> str:
 
 def _expression_label(message: str, causes: tuple[str, ...]) -> str:
     """A message has the expression and then its error. The expression's constants belong to the query's owner."""
+    if message.startswith(NULL_GROUP_PREFIX):
+        problem, separator, remedies = message.partition(": ")
+        return problem + separator + _LITERAL.sub("?", remedies)
     if not causes or not message.endswith(f": {causes[0]}"):
         return ""
     return _LITERAL.sub("?", message.removesuffix(f": {causes[0]}"))

@@ -89,8 +89,14 @@ class OutputGuard:
 
     def _feeder_ids(self) -> list[str]:
         """The ids of the queries that write the view's inputs."""
-        catalog = self._services.state.catalog
-        return [query.id for source in self.inputs for query in catalog.writers(source.name)]
+        state = self._services.state
+        writers = [query for source in self.inputs for query in state.catalog.writers(source.name)]
+        writers += [query for topic in self._input_topics() for query in state.writers_by_topic.get(topic, ())]
+        return list(dict.fromkeys(query.id for query in writers))
+
+    def _input_topics(self) -> tuple[str, ...]:
+        """They include the undeclared ones."""
+        return self._deployment.query.plan.topics
 
     async def attach(self, control: OutputControl) -> None:
         """Call this before the tasks start. They may publish their first rows immediately, so this looks for obstacles first."""
@@ -170,7 +176,7 @@ class OutputGuard:
         return ViewCondition.REPAIRING if Action.WAIT in actions else None
 
     async def _obstacle_in_feeders(self) -> ViewCondition | None:
-        if left_faults_of(self._services.state, [source.name for source in self.inputs]):
+        if left_faults_of(self._services.state, [source.name for source in self.inputs], self._input_topics()):
             return ViewCondition.WRONG_INPUT
         found = None
         for query_id in self._feeder_ids():

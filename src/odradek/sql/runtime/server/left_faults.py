@@ -19,6 +19,7 @@ from odradek.sql.runtime.server.state_faults import RECOMPUTE
 # The names under which a command's facts have the faults by topic, and the endings by application id.
 LEFT_FAULTS: Final = "left-faults"
 ENDINGS: Final = "endings"
+_RECOMPUTE_TOPIC: Final = "To compute its result again, run `odradek topic delete {}`, and create the query and its readers again."
 
 
 class LeftFaults(msgspec.Struct, frozen=True, rename="camel"):
@@ -119,8 +120,10 @@ def unaccepted(faults: LeftFaults, catalog: Catalog) -> LeftFaults:
     return LeftFaults(faults.topic_id, faults.has_wrong_rows or len(acceptable) < len(spans), acceptable)
 
 
-def describe_faults(name: str, faults: LeftFaults) -> list[str]:
+def describe_faults(name: str, faults: LeftFaults, undeclared_topic: str | None) -> list[str]:
+    """No statement can drop a topic without a declaration."""
     causes = describe_spans(faults.spans, lambda _: "")
     if faults.has_wrong_rows:
-        causes.append(f"A record was dropped or repeated, or an expression has failed. {RECOMPUTE}")
+        remedy = RECOMPUTE if undeclared_topic is None else _RECOMPUTE_TOPIC.format(undeclared_topic)
+        causes.append(f"A record was dropped or repeated, or an expression has failed. {remedy}")
     return [f"A terminated query has left {name} incomplete. {cause}" for cause in causes]

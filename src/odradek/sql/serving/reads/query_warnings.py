@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter, defaultdict
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from itertools import permutations
 from typing import Final, NamedTuple, TypeAlias, final
@@ -24,10 +24,11 @@ from odradek.sql.runtime.ddl.view_query import view_plan_of
 from odradek.sql.runtime.running.circuit_runner import CircuitRunner
 from odradek.sql.runtime.running.persistent import PersistentQueries
 from odradek.sql.runtime.running.runner import QueryRunner
-from odradek.sql.runtime.server.feeders import feeding_topics, left_faults_of
-from odradek.sql.runtime.server.left_faults import describe_faults
+from odradek.sql.runtime.server.feeders import feeders_of, feeding_topics, left_faults_of
+from odradek.sql.runtime.server.left_faults import LeftFaults, describe_faults
 from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.state import Deployment
+from odradek.sql.runtime.server.state_faults import RECOMPUTE
 from odradek.sql.runtime.server.termination import settle
 from odradek.sql.runtime.server.visibility import reads_all, sees_query
 from odradek.streams.errors import StreamsError
@@ -52,6 +53,7 @@ _APART: Final = (
     "The result may combine different commits of a database: {} does not advance together with the statement's other tables and views. "
     "To read one commit, use only one source's tables and the views that read nothing else, or one view with CONSISTENCY = 'TRANSACTION'."
 )
+_CORRECT_QUERY: Final = f"The query must handle such records. {RECOMPUTE}"
 _PAUSED: Final = "the view is paused, so its rows may be outdated."
 
 _TaskCounts: TypeAlias = dict[TopicPartition, dict[str, int]]
@@ -77,19 +79,35 @@ class QueryWarnings:
         self._due_s: dict[str, float] = {}
         self._early_refreshes: dict[str, asyncio.Task[None]] = {}
         self._faults_by_counts: dict[str, tuple[_TaskCounts, object]] = {}
+        # For a topic that was created again after an ended query had left faults in it: its former id.
+        self._former_ids: dict[str, str] = {}
         self._health = SourceHealth(services.cluster, queries.catalogs)
 
-    async def refresh(self, sources: Sequence[str], *, force: bool = False) -> None:
-        """Call this before `of_sources` and `faults`."""
-        if unsettled := self._unsettled(sources):
+    def undeclared(self, sources: Sequence[str], topics: Collection[str]) -> list[str]:
+        """Those of a statement's topics that it does not read through these sources."""
+        declared = self._services.state.catalog.sources
+        of_sources = {declared[name].topic for name in sources if name in declared}
+        return sorted(topic for topic in topics if topic not in of_sources)
+
+    async def refresh(self, sources: Sequence[str], topics: Sequence[str] = (), *, force: bool = False) -> None:
+        """Call this before `of_sources` and `faults`. In all three, `topics` are `undeclared`."""
+        if unsettled := self._unsettled(sources, topics):
             with suppress(ClientError, SqlError, TimeoutError):
                 async with asyncio.timeout(_ENDING_WAIT_S):
                     for application_id in unsettled:
                         await settle(self._services, application_id)
-        for query_id in self._feeding(sources):
+        if left := left_faults_of(self._services.state, sources, topics):
+            await self._find_recreated_topics(left)
+        for query_id in self._feeding(sources, topics):
             if force or self._now_s() >= self._due_s.get(query_id, 0):
                 self._due_s[query_id] = self._now_s() + _AGE_S_MAX
                 await self.of_query(query_id)
+
+    async def _find_recreated_topics(self, left: Mapping[str, LeftFaults]) -> None:
+        with suppress(ClientError):
+            for topic, topic_id in (await self._services.cluster.topic_ids(left)).items():
+                if left[topic].topic_id not in ("", topic_id):
+                    self._former_ids[topic] = left[topic].topic_id
 
     async def close(self) -> None:
         refreshes = list(self._early_refreshes.values())
@@ -248,8 +266,7 @@ class QueryWarnings:
         """What the connectors behind these sources report. `topics` may add some that are read without a declaration."""
         origins = self._origins_of(sources)
         if topics:
-            declared = {self._state.catalog.sources[name].topic for name in sources if name in self._state.catalog.sources}
-            origins = [*origins, *(Origin(topic) for topic in topics if topic not in declared)]
+            origins = [*origins, *map(Origin, self.undeclared(sources, topics))]
         await self._health.refresh(origins, force=force)
         found = []
         for origin in origins:
@@ -275,10 +292,10 @@ class QueryWarnings:
         of_databases = {topic for database in catalog.databases.values() for topic in database.table_topics}
         return [origin.topic for origin in origins if origin.topic in of_databases or self._health.has_source(origin)]
 
-    async def faults(self, sources: Sequence[str], caller: Caller) -> list[Finding]:
+    async def faults(self, sources: Sequence[str], caller: Caller, topics: Sequence[str] = ()) -> list[Finding]:
         """The faults of all queries that feed these sources, directly or not."""
-        found = [Finding(text, INCOMPLETE) for text in self._left(sources, caller)]
-        for query_id in self._feeding(sources):
+        found = [Finding(text, INCOMPLETE) for text in self._left(sources, caller, topics)]
+        for query_id in self._feeding(sources, topics):
             if (runner := self._queries.runners.get(query_id)) is None:
                 continue
             faults = await runner.faults()
@@ -286,9 +303,7 @@ class QueryWarnings:
                 faults.append(Finding(plan_fault, INCOMPLETE))
             # A view counts its failures, so that they can end. Any other query has lost those rows for good.
             if faults or runner.view is None:
-                for example in self._services.processing_log.examples(query_id):
-                    if example.is_failure:
-                        faults.append(Finding(example.text, INCOMPLETE if runner.view else example.sqlstate or INCOMPLETE))
+                faults += self._failures(query_id, is_view=runner.view is not None)
             if not faults or _sees_details(caller, runner.deployment):
                 found += [fault._replace(text=f"{query_id}: {fault.text}") for fault in faults]
             elif runner.denial is None:
@@ -298,6 +313,16 @@ class QueryWarnings:
                 found.append(Finding(f"{query_id}: {runner.denial}", INCOMPLETE))
             else:
                 found.append(Finding(_HIDDEN.format("is not running"), INCOMPLETE))
+        return found
+
+    def _failures(self, query_id: str, *, is_view: bool) -> list[Finding]:
+        failures = [example for example in self._services.processing_log.examples(query_id) if example.is_failure]
+        if is_view:
+            return [Finding(failure.text, INCOMPLETE) for failure in failures]
+        found = [Finding(failure.text, failure.sqlstate or INCOMPLETE) for failure in failures]
+        if found and not any("DELETE TOPIC" in finding.text for finding in found):
+            # An error shows only the first few faults.
+            found[0] = found[0]._replace(text=f"{found[0].text}\n{_CORRECT_QUERY}")
         return found
 
     def shown_faults(self, view: str, faults: Sequence[Finding], caller: Caller) -> list[Finding]:
@@ -320,10 +345,10 @@ class QueryWarnings:
             await runner.update_warnings()
         return self._known(query_id)
 
-    def of_sources(self, sources: Sequence[str], caller: Caller) -> list[str]:
+    def of_sources(self, sources: Sequence[str], caller: Caller, topics: Sequence[str] = ()) -> list[str]:
         """The warnings and errors of all queries that feed these sources, directly or not."""
-        found = self._left(sources, caller)
-        for query_id in self._feeding(sources):
+        found = self._left(sources, caller, topics)
+        for query_id in self._feeding(sources, topics):
             runner, own = self._queries.runners.get(query_id), [f"{query_id}: {one}" for one in self._known(query_id)]
             if runner is not None and runner.has_failed:
                 own.insert(0, f"The result may be outdated: {query_id} failed: {runner.errors[-1]['errorMessage']}")
@@ -336,22 +361,32 @@ class QueryWarnings:
             found += own
         return found
 
-    def _left(self, sources: Sequence[str], caller: Caller) -> list[str]:
+    def _left(self, sources: Sequence[str], caller: Caller, topics: Sequence[str]) -> list[str]:
         """What terminated queries have left. The details name the result and its inputs."""
         state = self._services.state
-        found = [_UNSETTLED] if self._unsettled(sources) else []
-        for topic, faults in left_faults_of(state, sources).items():
+        found = [_UNSETTLED] if self._unsettled(sources, topics) else []
+        for topic, faults in self._left_faults(sources, topics).items():
+            name = feeding_topics(state, sources, topics)[topic]
+            undeclared_topic = None if name in state.catalog.sources else topic
             is_shown = not caller.has_acls or reads_all(caller, [topic, *(span.subject.topic for span in faults.spans)])
-            found += describe_faults(feeding_topics(state, sources)[topic], faults) if is_shown else [_HIDDEN_LEFT]
+            found += describe_faults(name, faults, undeclared_topic) if is_shown else [_HIDDEN_LEFT]
         return found
 
-    def _unsettled(self, sources: Sequence[str]) -> list[str]:
+    def _left_faults(self, sources: Sequence[str], topics: Sequence[str]) -> dict[str, LeftFaults]:
+        """A recreated topic has lost the wrong rows, but a query that has read the former topic still has them."""
+        state = self._services.state
+        if not (found := left_faults_of(state, sources, topics)):
+            return found
+        inputs = {topic for feeder in feeders_of(state, sources, topics) for topic in feeder.query.plan.topics}
+        return {topic: faults for topic, faults in found.items() if topic in inputs or faults.topic_id != self._former_ids.get(topic)}
+
+    def _unsettled(self, sources: Sequence[str], topics: Sequence[str] = ()) -> list[str]:
         """The application ids of the ended queries that have fed these sources, and whose last faults may be unknown."""
         state = self._services.state
         if not (endings := self._services.unsettled_endings.among(state.leftovers.endings)):
             return []
-        topics = feeding_topics(state, sources)
-        return [application_id for application_id, ending in endings.items() if ending.topic in topics]
+        feeding = feeding_topics(state, sources, topics)
+        return [application_id for application_id, ending in endings.items() if ending.topic in feeding]
 
     def _known(self, query_id: str) -> list[str]:
         state = self._services.state
@@ -405,10 +440,10 @@ class QueryWarnings:
                 self._origins[name] = [Origin.of(source) for source in inputs if not (source.is_derived or source.view)]
         return [origin for name in sources for origin in self._origins.get(name, ())]
 
-    def _feeding(self, sources: Sequence[str]) -> list[str]:
+    def _feeding(self, sources: Sequence[str], topics: Sequence[str] = ()) -> list[str]:
         self._follow_state()
-        if len(sources) != 1:
-            return [one.query.id for one in self._queries.upstream(sources)]
+        if len(sources) != 1 or topics:
+            return [feeder.query.id for feeder in feeders_of(self._state, sources, topics)]
         if sources[0] not in self._feeders:
             self._feeders[sources[0]] = [one.query.id for one in self._queries.upstream(sources)]
         return self._feeders[sources[0]]

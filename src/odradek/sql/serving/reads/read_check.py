@@ -53,7 +53,7 @@ class ReadCheck:
         await self._warnings.wake_views(self._sources, self.return_deadline)
         if self.rejects_faults:
             await self._warnings.await_stale_views(self._sources)
-        await self._warnings.refresh(self._sources, force=self._needs_latest)
+        await self._warnings.refresh(self._sources, self._undeclared(), force=self._needs_latest)
         if self.rejects_faults:
             reject_faults([*await self._current(), *self._found])
 
@@ -85,15 +85,20 @@ class ReadCheck:
         error.sqlstate = _NOT_SUPPORTED
         raise error
 
+    def _undeclared(self) -> list[str]:
+        """A query knows these topics only once it has been planned."""
+        return self._warnings.undeclared(self._sources, self._reads.topics)
+
     async def _current(self, *, is_push: bool = False) -> list[Finding]:
         faults = [] if self.watch is None else await self.watch.findings(is_push=is_push)
-        faults += await self._warnings.faults(self._sources, self._caller) if self.rejects_faults else []
+        faults += await self._warnings.faults(self._sources, self._caller, self._undeclared()) if self.rejects_faults else []
         return faults + await self._warnings.of_origins(self._sources, self._reads.topics, self._caller)
 
     async def _verify(self, rows: Rows) -> None:
-        if rows.is_push:
-            await self._warnings.refresh(self._sources)
-        of_queries = self._warnings.of_sources(self._sources, self._caller)
+        undeclared = self._undeclared()
+        if rows.is_push or undeclared:
+            await self._warnings.refresh(self._sources, undeclared)
+        of_queries = self._warnings.of_sources(self._sources, self._caller, undeclared)
         current = await self._current(is_push=rows.is_push)
         if not rows.is_push:
             apart = self._warnings.of_combination(self._sources, self._reads.undeclared)
