@@ -1,6 +1,6 @@
 """Keeps a table's row from replacing a newer one that another partition has delivered.
 
-Within a partition, the later offset wins. Between partitions, the later timestamp of the Kafka record does, and then the higher partition.
+Within a partition, the later offset wins. Between partitions, the key's highest Kafka timestamp does, and then the higher partition.
 A deleted key keeps its version, because an older row can still arrive.
 """
 
@@ -42,9 +42,11 @@ def keep_newest(store_name: str, node: NodeContext) -> Process:
     def process(key: Any, value: Any) -> None:
         record = context.record
         if record is not None and record.key is not None:
-            if (stored := versions.get(record.key)) is not None and _is_outdated(record, _decode_version(stored)):
+            known = None if (stored := versions.get(record.key)) is None else _decode_version(stored)
+            if known is not None and _is_outdated(record, known):
                 return
-            versions.put(record.key, encode_version(record))
+            if known is None or record.timestamp_ms >= known.timestamp_ms:
+                versions.put(record.key, encode_version(record))
         forward(key, value)
 
     return process
@@ -58,6 +60,6 @@ def note_earlier_row(versions: KeyValueStore[bytes, bytes], key: bytes, data: by
     """Store the version of a row from before the realignment. Several workers may send it, in any order."""
     if (stored := versions.get(key)) is not None:
         known, earlier = _decode_version(stored), _decode_version(data)
-        if known.partition != earlier.partition or known.offset >= earlier.offset:
+        if known.partition != earlier.partition or known.timestamp_ms >= earlier.timestamp_ms:
             return
     versions.put(key, data)

@@ -12,6 +12,7 @@ import pytest
 from confluent_kafka import Producer
 
 from odradek.cli.main import main
+from odradek.client import Consumer, TopicPartition
 from odradek.sql import SqlError, connect
 from odradek.sql.engines.streaming import ordered_join
 from odradek.sql.runtime.ddl import commands
@@ -302,6 +303,25 @@ def test_late_rows_of_another_partitioner_leave_the_result_of_the_select(broker,
         assert rows(sql, "SELECT * FROM copied") == rows(sql, "SELECT * FROM a")
 
 
+@pytest.mark.parametrize("late", [7, None])
+@pytest.mark.parametrize("is_backfill", [False, True])
+def test_late_record_revives_no_row_that_its_partition_has_replaced(broker, sql, late, is_backfill):
+    topic = declare(broker, sql, "TABLE", "a", keyed(1, 2_000))
+    query = KEYED_QUERIES["copied"]
+    create = f"{CATCH_UP}; CREATE TABLE copied AS {query}; CREATE MATERIALIZED VIEW viewed AS {query}"
+    if not is_backfill:
+        sql.execute(create)
+    produce(broker, topic, [*keyed(2, 3_000), *keyed(late, 1_000)], "murmur2")
+    produce(broker, topic, keyed(3, 2_500), "fnv1a")
+    produce(broker, topic, keyed(late, 1_100), "murmur2")
+    if is_backfill:
+        sql.execute(create)
+
+    expected = sorted(((key, late) for key, _, _ in keyed(late, 0) if late), key=repr)
+    for name in ("a", "viewed", "copied"):
+        eventually(lambda name=name: rows(sql, f"SELECT id, n FROM {name}"), expected)
+
+
 @pytest.mark.parametrize("query", [KEYED_QUERIES["copied"], f"{KSQLDB}; {KEYED_QUERIES['joined']}"], ids=["table", "join"])
 def test_push_query_ends_with_the_rows_of_the_select_whatever_the_partitioners(broker, sql, query):
     topic = declare(broker, sql, "TABLE", "a", keyed(1, 2_000))
@@ -316,6 +336,38 @@ def test_push_query_ends_with_the_rows_of_the_select_whatever_the_partitioners(b
 
     assert result.warnings == []
     assert pushed | {"last": 1} == dict(rows(sql, "SELECT id, n FROM a"))
+
+
+def test_push_join_waits_for_a_table_row_that_is_fetched_after_a_later_stream_record(broker, sql, monkeypatch):
+    prices = declare(broker, sql, "TABLE", "prices", [("a", 1, 1)], partitions=1, properties=", PRELOAD=false")
+    orders = declare(broker, sql, "STREAM", "orders", partitions=1)
+    table, get_many, lag = TopicPartition(prices, 0), Consumer.get_many, Consumer.lag
+    is_delayed = False
+
+    async def get_the_order_first(consumer, *arguments, **options):
+        nonlocal is_delayed
+        records = await get_many(consumer, *arguments, **options)
+        if not is_delayed:
+            return records
+        is_delayed = not any(record.topic == orders for record in records)
+        if any(record.topic == prices for record in records):
+            consumer.seek(table, 1)
+        return [record for record in records if record.topic != prices]
+
+    def lag_of_an_earlier_fetch(consumer):
+        return lag(consumer) | ({table: 0} if consumer.positions().get(table) == 1 else {})
+
+    monkeypatch.setattr(Consumer, "get_many", get_the_order_first)
+    monkeypatch.setattr(Consumer, "lag", lag_of_an_earlier_fetch)
+    result = iter(sql.execute(f"{KSQLDB}; {PRICED.partition(' AS ')[2]} EMIT CHANGES"))
+    produce(broker, orders, [("a", 10, 2)])
+    assert next(result) == ("a", 10, 1)
+
+    is_delayed = True
+    produce(broker, prices, [("a", 2, 3)])
+    produce(broker, orders, [("a", 20, 4)])
+
+    assert next(result) == ("a", 20, 2)
 
 
 def test_windows_keep_their_state_when_another_partitioner_appears(broker, sql):

@@ -21,6 +21,7 @@ from odradek.sql.engines.views.encoding import Change, key_getter, pack
 from odradek.sql.engines.views.exchange import Exchange, View
 from odradek.sql.engines.views.key_change import KeyChanged
 from odradek.sql.engines.views.operators.change_table import VERSIONS_KEY
+from odradek.sql.engines.views.operators.table import successor
 from odradek.sql.engines.views.plan import ReadStep
 from odradek.sql.engines.views.problems import AMBIGUOUS_KEY, UNREADABLE, Problems, key_digest
 from odradek.sql.engines.views.relevance import Relevance
@@ -229,9 +230,10 @@ class TableReader(Reader):
                 if record.key is None:
                     raise FormatError("a table's record needs a key")
                 if row is None:
-                    versions[pack(key_of(self._read_key(record.key, record.headers)))] = record.timestamp_ms, record.partition, b""
+                    key, data = pack(key_of(self._read_key(record.key, record.headers))), b""
                 else:
-                    versions[pack(key_of(row))] = record.timestamp_ms, record.partition, pack(row)
+                    key, data = pack(key_of(row)), pack(row)
+                versions[key] = successor(versions.get(key), (record.timestamp_ms, record.partition, data))
                 self._on_readable_key(record.key)
             except FormatError as error:
                 self._skip(record, error)

@@ -244,7 +244,10 @@ class DeclaredSource:
                 if row is None and not keeps_tombstones:
                     by_partition[record.partition].pop(key, None)
                 else:
-                    version = by_partition[record.partition][key] = (record.timestamp_ms, row)
+                    # A late record keeps the timestamp of the row that it replaces, so that it revives no row of another partition.
+                    earlier = by_partition[record.partition].get(key)
+                    timestamp_ms = record.timestamp_ms if earlier is None else max(earlier[0], record.timestamp_ms)
+                    version = by_partition[record.partition][key] = (timestamp_ms, row)
                     written.append((key, version))
             new_count = max(0, sum(map(len, by_partition.values())) - count)
             size_bytes = new_count * (size_of_all(written) // max(1, len(written)) + _ENTRY_BYTES)

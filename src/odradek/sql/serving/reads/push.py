@@ -147,6 +147,9 @@ class _Input:
         self._queues = InputQueues(partitions, extractors, local.settings[MAX_TASK_IDLE_MS], preloaded)
         self._join_order = JoinOrderCheck(task, partitions)
         self._is_busy = False
+        self._is_join = len({partition.topic for partition in partitions}) > 1
+        # For a join, the end offsets from after the arrival of the latest records.
+        self._confirmed_ends: dict[TopicPartition, int] = {}
 
     @property
     def warnings(self) -> list[str]:
@@ -168,7 +171,10 @@ class _Input:
         """Process the next records, or wait up to `IDLE_S` for some."""
         queues, ends, taken = self._queues, self._ends, list[ConsumerRecord]()
         timeout_s = 0.0 if self._is_busy else _WAITING_POLL_S if queues.count or ends is not None else IDLE_S
-        for partition, records in by_partition(await self._consumer.get_many(_RECORDS_PER_BATCH, timeout_s=timeout_s)):
+        received = await self._consumer.get_many(_RECORDS_PER_BATCH, timeout_s=timeout_s)
+        if received and self._is_join:
+            self._confirmed_ends = await self._consumer.offsets_at(LATEST_TIMESTAMP, list(self._partitions))
+        for partition, records in by_partition(received):
             if ends is not None and records[-1].offset >= ends[partition]:
                 records = [record for record in records if record.offset < ends[partition]]
             if not self._local.task.stores:
@@ -177,7 +183,7 @@ class _Input:
             elif records:
                 queues.add(partition, records)
         finished, count = self._finished(), queues.count
-        lags = self._consumer.lag() | dict.fromkeys(finished, 0)
+        lags = self._lags() | dict.fromkeys(finished, 0)
         self._join_order.check(queues)
         taken += [record for _, run in queues.take(_RECORDS_PER_BATCH, lags.get, _now_ms()) for record in run]
         await thread.in_slices(self._process, taken, check)
@@ -187,6 +193,11 @@ class _Input:
         self._consumer.pause(full - paused)
         self._consumer.resume(paused - full)
         await thread.run_if(bool(self._local.task.stores), self._local.flush)
+
+    def _lags(self) -> dict[TopicPartition, int]:
+        """The consumer's lag is that of a partition's latest fetch, which can precede the fetch of another partition's records."""
+        lags, positions = self._consumer.lag(), self._consumer.positions()
+        return {partition: max(lag, self._confirmed_ends.get(partition, 0) - positions[partition]) for partition, lag in lags.items()}
 
     def _process(self, records: Sequence[ConsumerRecord]) -> None:
         for (topic, _), run in groupby(records, attrgetter("topic", "partition")):

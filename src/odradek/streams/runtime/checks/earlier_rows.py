@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import aclosing
+from operator import attrgetter
 from typing import NamedTuple
 
 from odradek.client import TopicPartition
@@ -26,7 +27,7 @@ async def send_versions(clients: Clients, rows: EarlierRows) -> None:
     """Raises ClientError."""
     async with clients.plain_producer() as producer, aclosing(read_batches(clients, rows.processed, is_processed=True)) as batches:
         async for partition, records in batches:
-            latest = {record.key: record for record in records if record.key is not None}
+            latest = {record.key: record for record in sorted(records, key=attrgetter("timestamp_ms")) if record.key is not None}
             for key, record in latest.items():
                 # The timestamp must not advance the time of the task.
                 producer.send(rows.topic, encode_version(record), key=key, partition=partition.partition, timestamp_ms=0)

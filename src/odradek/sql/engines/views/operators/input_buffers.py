@@ -18,6 +18,7 @@ from typing import Any, Final, final
 from odradek.sql.engines.views.encoding import Change, key_getter, order_encoder, pack, pack_all
 from odradek.sql.engines.views.operators.accumulators import Accumulators, Partial
 from odradek.sql.engines.views.operators.base import chunks
+from odradek.sql.engines.views.operators.table import successor
 from odradek.sql.engines.views.plan import AggregateStep, ReadStep, Step, TableStep, TopStep
 from odradek.sql.language.types.sql_types import Row
 
@@ -85,9 +86,13 @@ class VersionsBuffer(InputBuffer):
     def _combine(self, items: list[Any]) -> None:
         entries = self._entries
         for item in items:
-            key, (_, partition, _) = item
-            earlier = entries.get(key)
-            entries[key] = (item,) if earlier is None else (*[other for other in earlier if other[1][1] != partition], item)
+            key, version = item
+            if (earlier := entries.get(key)) is None:
+                entries[key] = (item,)
+                continue
+            by_partition = {known[1]: known for _, known in earlier}
+            by_partition[version[1]] = successor(by_partition.get(version[1]), version)
+            entries[key] = tuple((key, known) for known in by_partition.values())
 
     def _items_of(self, entries: list[Any]) -> list[Any]:
         return [item for items in entries for item in items]

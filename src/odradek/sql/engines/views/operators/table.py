@@ -48,9 +48,22 @@ class Table(Operator):
 
 
 def _merged(earlier: list[Any], later: list[Any]) -> list[Any]:
-    if len(earlier) == 1 and earlier[0][1] == later[0][1]:
+    if len(earlier) == len(later) == 1 and earlier[0][1] == later[0][1]:
+        return [successor(earlier[0], later[0])]
+    by_partition = {version[1]: version for version in earlier}
+    for version in later:
+        by_partition[version[1]] = successor(by_partition.get(version[1]), version)
+    return sorted(by_partition.values(), key=_order)
+
+
+def successor(earlier: Any, later: Any) -> Any:
+    """The version of a key's next record in one partition. It keeps the higher timestamp, so that it revives no row of another partition.
+
+    A change event keeps its own timestamp, which `ChangeTable` compares with those of migrations.
+    """
+    if earlier is None or later[0] >= earlier[0] or len(later) > 3:
         return later
-    return sorted({version[1]: version for version in earlier + later}.values(), key=_order)
+    return earlier[0], *later[1:]
 
 
 def _order(version: Any) -> tuple[int, int, int]:
