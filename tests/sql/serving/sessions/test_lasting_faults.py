@@ -175,6 +175,20 @@ def test_topic_has_the_faults_of_its_query_without_a_declaration(platform, state
     assert platform.published("total") != [('{"n":10}',)]
 
 
+@pytest.mark.parametrize("value", [PAGES[1], b'{"page": '], ids=["expression", "record"])
+def test_embedded_engine_finds_the_faults_of_an_undeclared_topic(platform, broker, service, value):
+    platform.send(PAGES[0], value)
+    platform.declare()
+    topic = f"{platform.topic}-numbers"
+    platform.sql.execute(NUMBERS.replace(" AS SELECT", f" WITH (KAFKA_TOPIC = '{topic}') AS SELECT"))
+    fails(platform, "numbers")
+    platform.sql.execute("SET 'ksql.query.pull.catch.up.ms' = '60000'")
+    assert INCOMPLETE in platform.read("SELECT * FROM numbers")
+
+    with connect(bootstrap=broker.bootstrap, settings=service, dialect="standard") as sql:
+        assert "The result would be wrong" in Platform(broker, topic, sql).read(f'SELECT sum(n) FROM "{topic}"')
+
+
 def test_topic_of_a_healthy_query_is_readable_without_a_declaration(platform):
     platform.send(1, 2)
     platform.declare()

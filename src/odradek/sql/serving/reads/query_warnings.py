@@ -91,6 +91,10 @@ class QueryWarnings:
 
     async def refresh(self, sources: Sequence[str], topics: Sequence[str] = (), *, force: bool = False) -> None:
         """Call this before `of_sources` and `faults`. In all three, `topics` are `undeclared`."""
+        writers = self._services.state.writers_by_topic
+        if written := [str(query.sink) for topic in topics for query in writers.get(topic, ())]:
+            # An embedded engine knows the faults of only the queries that it has started.
+            self._queries.demand(written)
         if unsettled := self._unsettled(sources, topics):
             with suppress(ClientError, SqlError, TimeoutError):
                 async with asyncio.timeout(_ENDING_WAIT_S):
