@@ -65,12 +65,14 @@ class Service:
         accepted: tuple[int, ...] = (),
         headers: Mapping[str, str] | None = None,
         is_quick: bool = False,
+        is_slow: bool = False,
     ) -> Any:
         """Send a request and return its JSON response, or None if it is empty.
 
-        `accepted` has error statuses to treat as success. `is_quick` applies the timeout of a GET request to another method.
+        `accepted` has error statuses to treat as success. `is_quick` applies the timeout of a GET request to another method,
+        and `is_slow` that of a change to a GET request.
         """
-        wait_s = READ_TIMEOUT_S if is_quick or method == "GET" else CHANGE_TIMEOUT_S
+        wait_s = READ_TIMEOUT_S if is_quick or (method == "GET" and not is_slow) else CHANGE_TIMEOUT_S
         async with self.open(method, *path, query=query, body=body, accepted=accepted, headers=headers, wait_s=wait_s) as response:
             data = await self._read(response)
         try:

@@ -266,7 +266,7 @@ def resolve(page: Page) -> Change:
 
     async def run() -> str:
         worker = _worker(page)
-        ids = [record_id] if record_id else [one["id"] for one in await worker.call("GET", "connectors", name, "dlq")]
+        ids = [record_id] if record_id else [one["id"] for one in await worker.call("GET", "connectors", name, "dlq", is_slow=True)]
         secrets = _secrets(*await _shown_config(page, name))
         with hiding(secrets):
             done = await worker.call("POST", "connectors", name, "dlq", verb, body={"ids": ids})
