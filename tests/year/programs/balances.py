@@ -11,7 +11,8 @@ def add(payment, balance):
     return {"payments": balance["payments"] + 1, "cents": balance["cents"] + payment["cents"]}
 
 
-app = Streams("balances", settings=parse_properties(Path(sys.argv[1]).read_text()))
+# The first week runs on the last release, where this is not the default.
+app = Streams.exactly_once("balances", settings=parse_properties(Path(sys.argv[1]).read_text()))
 payments = app.stream("payments", value=dict).group_by_key()
 payments.aggregate(lambda: {"payments": 0, "cents": 0}, add, "totals", emit="each").to_stream().to("balances")
 app.run()

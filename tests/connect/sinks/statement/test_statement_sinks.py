@@ -7,7 +7,7 @@ import pytest
 from tests.connect import clickhouse_engine
 from tests.connect.sinks.statement import watch
 from tests.connect.sinks.statement.comparison import play, running_targets
-from tests.connect.sinks.statement.watch import EQUAL, SILENT
+from tests.connect.sinks.statement.watch import EQUAL
 from tests.support import database_server, redis_server
 
 pytestmark = [pytest.mark.timeout(1_800), pytest.mark.slow]
@@ -64,5 +64,6 @@ def test_the_comparison_finds_a_target_that_keeps_deleted_rows(plant):
     plant(PLANTED_BUG)
     with running_targets(("clickhouse",)) as (services, destinations):
         played = play(services, destinations, range(3, 4), ["restart_tasks"])
-    assert played.verdicts["the end", SILENT] == 2
-    assert "are extra" in played.faults[3][-1]
+    # On a slow machine, the sink's own check finds the rows first, and the copies count as stopped.
+    found = re.findall(r"(?:SILENT|STOPPED) clickhouse (\w+) .* [1-9]\d* are extra", "\n".join(played.faults[3]))
+    assert set(found) == {"r3_of3", "r3_items3"}
