@@ -116,7 +116,7 @@ class Events:
                 self._clock.move(seconds)
             self._shop.migrate_orders()
             self._shop.write()
-            self._shop.check()
+            self._shop.check(is_clock_behind=seconds < 0)
 
     def migrate_table(self):
         self._shop.migrate_orders()

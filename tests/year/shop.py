@@ -146,10 +146,11 @@ class Shop(ExitStack):
 
     # Checks
 
-    def check(self, *, may_repeat_jobs=False):
+    def check(self, *, may_repeat_jobs=False, is_clock_behind=False):
         """Wait until every result equals the ledger. Only a fault may make the queue repeat a job."""
         deployment, ledger = self._deployment, self.ledger
         deployment.wait_for_value(self._read_balances, ledger.balances(), "the application's output")
+        query_recent = self._query_despite_clock if is_clock_behind else deployment.sql
         results = [
             (self._query_copy, "SELECT id, customer, cents FROM orders", ledger.orders),
             (self._query_copy, "SELECT country, cents FROM revenue", ledger.revenue()),
@@ -158,10 +159,10 @@ class Shop(ExitStack):
             (deployment.sql, "SELECT country, cents FROM revenue", ledger.revenue()),
             (deployment.sql, "SELECT account, payments, cents FROM spending", ledger.spending()),
             (deployment.sql, "SELECT account, payments, cents FROM totals", ledger.spending()),
-            (deployment.sql, "SELECT account, cents FROM recent", ledger.recent_spending(now_ms())),
+            (query_recent, "SELECT account, cents FROM recent", ledger.recent_spending(now_ms())),
         ]
         for query, statement, expected in results:
-            where = "SQL" if query == deployment.sql else "a sink's target"
+            where = "a sink's target" if query == self._query_copy else "SQL"
             deployment.wait_for_value(
                 lambda query=query, statement=statement: by_key(query(statement)), expected, f"{statement} in {where}"
             )
@@ -181,6 +182,18 @@ class Shop(ExitStack):
         retained_ms = now_ms() - WEEK_S * 1_000
         retained = Counter((payment.account, payment.cents) for payment in self.ledger.payments if payment.paid_ms > retained_ms)
         assert retained <= found <= written, f"the topic lacks the payments {retained - found}, and has {found - written}"
+
+    def _query_despite_clock(self, statement):
+        """A view with NOW() fails a read while it is ahead of the clock. Follow the error's hint, and return no rows before that error."""
+        with self._deployment.sql_session() as session:
+            try:
+                session.execute(statement)
+            except psycopg.errors.ObjectNotInPrerequisiteState as error:
+                if "ahead of the server's clock" not in str(error):
+                    raise
+                session.execute("SET 'ksql.query.allow.incomplete' = 'true'")
+                return session.execute(statement).fetchall()
+        return []
 
     def _query_copy(self, statement):
         return self._copy.execute(statement).fetchall()
