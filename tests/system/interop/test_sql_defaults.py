@@ -6,6 +6,7 @@ import os
 import pytest
 
 from odradek.sql import connect
+from odradek.sql.language.formats.double_range import DOUBLE_RANGE
 from odradek.sql.serving.folders.messages import Folder
 from odradek.testing import Kafka
 from tests.support.polling import eventually, wait_until
@@ -99,7 +100,9 @@ def test_topics_continue_unchanged_and_apply_changes_nothing(kafka, released, tm
             sql.execute(VIEW.format("totals").replace("CREATE", "CREATE OR REPLACE").replace("SUM", "2 * SUM"))
             eventually(lambda: values(kafka, "TOTALS")[-1], {"ID": "a", "TOTAL": 24})
             sql.execute("SET 'ksql.dialect' = 'ksqldb'; SET 'commit.interval.ms' = '200';" + QUERIES.replace("CREATE", "CREATE OR REPLACE"))
-            assert not any(deployment.query.defaults for deployment in new.engine.services.state.deployments.values())
+            queries = [deployment.query for deployment in new.engine.services.state.deployments.values()]
+            # The view's replacement reads all records again, so it checks their numbers as a new view does.
+            assert {query.sink: query.defaults for query in queries if query.defaults} == {"TOTALS": {DOUBLE_RANGE}}
 
 
 def test_headless_queries_continue_unchanged(kafka, released, tmp_path):
