@@ -124,9 +124,9 @@ def test_silent_source_and_view_wake_their_sinks(kafka):
 def test_forty_sinks_advance_with_the_requests_of_two(kafka, monkeypatch):
     calls, ask = [], Requester.ask
 
-    def counted(self, call, *arguments):
+    def counted(self, call, *arguments, **options):
         calls.append(type(call).__name__)
-        return ask(self, call, *arguments)
+        return ask(self, call, *arguments, **options)
 
     async def requests_of(inputs, copies):
         inputs.reported_ms += 1

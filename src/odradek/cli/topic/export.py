@@ -31,11 +31,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     there = parser.add_mutually_exclusive_group()
     there.add_argument("--overwrite", action="store_true", help="replace a file that exists")
     there.add_argument("--resume", action="store_true", help="append the records written since the last export")
-    parser.add_argument(
-        "--keep-misfits",
-        action="store_true",
-        help="write null and the original bytes for a record that no column can hold, instead of failing",
-    )
+    parser.add_argument("--keep-misfits", action="store_true", help="keep a record that fits no column as null and bytes")
     which = parser.add_argument_group("which records")
     which.add_argument("--partition", type=_partitions, metavar="N,...", help="only these partitions")
     which.add_argument(

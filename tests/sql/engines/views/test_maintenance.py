@@ -17,7 +17,8 @@ def test_the_latest_timestamp_wins_when_a_key_is_in_several_partitions(seed):
         view.send("a", key, x and {"X": x}, partition, time)
     while view.step(1):
         pass
-    assert sorted(view.rows()) == [(1, 2), (3, 1)]
+    # Partition 0 has the latest timestamp of key 1, so its last record wins, although that record is late.
+    assert sorted(view.rows()) == [(1, 3), (3, 1)]
 
 
 @pytest.mark.parametrize("huge", [1e300, "Infinity", "NaN"])
