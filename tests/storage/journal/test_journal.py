@@ -59,6 +59,19 @@ def test_large_write_is_synced_in_its_segment_and_not_written_twice(node):
     assert len(node.restart().records()) == 2
 
 
+def test_ended_round_does_not_keep_the_space_of_a_deleted_segment(node):
+    (journal,) = node.journals
+    node.append(bytes(LOG_BYTES_MAX))
+    last_round = journal.begin_round()
+    last_round.run()
+    journal.end_round(last_round)
+
+    node.logs.get(ORDERS).truncate_fully_and_start_at(1)
+    node.logs.deletions.remove_due(node.clock.now_ms() + 3_600_000)
+
+    assert node.disk.used_bytes < LOG_BYTES_MAX
+
+
 def test_backlog_of_a_stalled_disk_is_bounded(node):
     (journal,) = node.journals
     partitions = [TopicPartition("orders", index) for index in range(1, 61)]

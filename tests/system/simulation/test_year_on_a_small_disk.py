@@ -27,6 +27,7 @@ WEEKS: Final = 52
 WEEK_MS: Final = 7 * 86_400_000
 WEEK_BYTES: Final = 120_000
 DISK_BYTES: Final = 400_000
+FULL_MS_MAX: Final = 300_000
 ONE_NODE: Final = {
     "rlmm.config.remote.log.metadata.topic.replication.factor": "1",
     "rlmm.config.remote.log.metadata.topic.min.isr": "1",
@@ -69,6 +70,7 @@ class Year:
                 return timestamp_ms
             assert code in {ErrorCode.KAFKA_STORAGE_ERROR, ErrorCode.NOT_LEADER_OR_FOLLOWER}, ErrorCode(code)
             self.refused_count += 1
+            assert self.node.clock.now_ms() < timestamp_ms + FULL_MS_MAX, "the disk stays full"
             await asyncio.sleep(0.3)
 
     async def read(self, offset: int) -> list[Record]:

@@ -62,9 +62,12 @@ class LogFlushes:
 
     def end(self) -> list[Log]:
         """Apply the outcome, and return the logs that were not flushed. Those are offline, unless their flush can be retried."""
+        # A work keeps its files open, and this object lives until the next round. A deleted segment must free its space before that.
+        works, self._works = self._works, []
+        failures, self._failures = self._failures, {}
         failed: list[Log] = []
-        for held, work in self._works:
-            failure = self._failures.get(work)
+        for held, work in works:
+            failure = failures.get(work)
             if isinstance(failure, EpochsUnwritten):
                 # The journal needs only the batches to be durable, and must be retired on a full disk too.
                 continue
