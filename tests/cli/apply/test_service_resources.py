@@ -406,7 +406,7 @@ def test_team_exports_what_it_shares_and_names_the_rest(platform, tmp_path):
 
     assert result.code == 0, result.err
     assert "you may not read their settings: lend-out" in result.err
-    assert "other users': LEND_OUT, LEND_VIEW" in result.err
+    assert "other users': lend_out, lend_view" in result.err
     assert not (tmp_path / "out/sql").exists()
     assert "not an administrator" in result.err
     assert list(yaml.safe_load((tmp_path / "out/topics.yaml").read_text())["topics"]) == ["loan-a"]

@@ -33,8 +33,10 @@ MIGRATIONS = (
 
 
 def operations(platform):
-    """The kinds of the change events of one table, in which a second snapshot or a duplicate would show."""
-    return [event["op"] for event in platform.events() if event]
+    """The kinds of one table's change events by position, in which a second snapshot or a duplicate would show."""
+    output = platform.run(f"consume {stored.ORDERS_TOPIC} -e -o json -b {platform.bootstrap} --registry {platform.registry}")
+    records = map(json.loads, output.splitlines())
+    return {(record["partition"], record["offset"]): record["value"]["op"] for record in records if record["value"]}
 
 
 def check_move_to_circuit(platform, sql):
@@ -89,7 +91,8 @@ def test_source_resumes_follows_migrations_and_is_dropped_whole(archive, tmp_pat
         platform.call_connector("PATCH", "config", {"database.port": str(server.port)})
         platform.call_connector("PUT", "resume")
         platform.check(database)
-        assert operations(platform) == [*stored_operations, "u", "d"]
+        # The cleaner may have compacted the stored events meanwhile.
+        assert [operation for position, operation in operations(platform).items() if position not in stored_operations] == ["u", "d"]
         check_move_to_circuit(platform, sql)
         if platform.has_pipeline():
             check_pipeline(platform, server, database)
