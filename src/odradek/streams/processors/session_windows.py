@@ -50,8 +50,9 @@ class SessionWindowAggregate(WindowAggregate):
         (initializer, add), merge = self.aggregation.functions(node), self.aggregation.merger.with_key(context)
         (write, closed), sends_old = self.outputs(node, 1, grace_ms + gap_ms), self.sends_old
         # The store's retention can lag behind the operator's time, and a late record must not extend a session that was emitted.
-        kept_ms = store.retention_ms if closed is None else min(store.retention_ms, grace_ms + gap_ms)
-        reach_ms = TIME_MAX if node.environment.follows_java else kept_ms - 1
+        kept_ms = store.retention_ms - 1
+        open_ms = kept_ms if closed is None else min(kept_ms, grace_ms + gap_ms)
+        reach_ms = TIME_MAX if node.environment.follows_java else open_ms
 
         def process(key: Any, value: Any) -> None:
             if key is None:

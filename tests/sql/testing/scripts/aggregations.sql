@@ -28,6 +28,12 @@ ASSERT VALUES o (k, total) VALUES ('a', 1);
 ASSERT VALUES o (k, total) VALUES ('a', 100);
 ASSERT VALUES o (k, total) VALUES ('a', 10);
 
+--@test: a record at the end of the gap extends a session that EMIT FINAL has yet to emit
+CREATE STREAM s (k STRING KEY, n INT) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON');
+CREATE TABLE o AS SELECT k, SUM(n) AS total FROM s WINDOW SESSION (30 SECONDS, GRACE PERIOD 0 SECONDS) GROUP BY k EMIT FINAL;
+INSERT INTO s (k, n, ROWTIME) VALUES ('a', 1, 0), ('a', 10, 30000), ('b', 0, 900000);
+ASSERT VALUES o (k, total) VALUES ('a', 11);
+
 --@test: EMIT FINAL waits for the grace period
 CREATE STREAM s (k STRING KEY, n INT) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON');
 CREATE TABLE o AS SELECT k, SUM(n) AS total, WINDOWEND AS e FROM s WINDOW TUMBLING (SIZE 10 MILLISECONDS, GRACE PERIOD 5 MILLISECONDS)
