@@ -50,6 +50,24 @@ def test_slow_disk_goes_offline_only_if_it_keeps_rejecting_changes(rejected_chec
     assert (watch.slow_paths, bool(failures)) == ({"/slow"}, is_offline)
 
 
+def test_metadata_directory_counts_as_crawling_while_a_sync_stalls():
+    slow = SlowDisk()
+    disk = DiskHealth("/metadata", slow, lambda: slow.now_s)
+    directory = SimpleNamespace(health=disk)
+    logs = SimpleNamespace(directories=SimpleNamespace(online=lambda: [directory]))
+    watch = DiskWatch(logs, [], metadata_directory="/metadata", timeout_s=30)
+    disk.pending["round"] = slow.now_s
+
+    crawling = []
+    with contextlib.closing(disk):
+        for _ in range(60):
+            slow.now_s += 1
+            watch._check(directory, disk)
+            crawling.append(disk.is_crawling)
+
+    assert crawling == [False] * 9 + [True] * 51
+
+
 @pytest.mark.parametrize(
     ("isr", "other_failures", "is_offline"),
     [([1], [], False), ([1], [OSError()], False), ([1], [None], True), ([1, 2], [], True)],

@@ -14,7 +14,7 @@ from typing import Final, final
 from odradek.broker.replicas.registry import PartitionRegistry
 from odradek.storage.directories.log_directories import LogDirectories
 from odradek.storage.directories.log_directory import LogDirectory
-from odradek.storage.files.disk_health import STALL_S, DiskHealth
+from odradek.storage.files.disk_health import SLOW_PERIOD_S, STALL_S, DiskHealth
 
 log = logging.getLogger(__name__)
 
@@ -73,6 +73,9 @@ class DiskWatch:
         elif path in self.slow_paths and not disk.is_slow and disk.slow_sync_streak == 0:
             self.slow_paths.remove(path)
             log.info("log directory is no longer slow", extra={"directory": path})
+        if not disk.is_isolated and stalled_s >= SLOW_PERIOD_S:
+            # This directory never goes offline. An active controller commits through the other voters, so it is not fenced either.
+            disk.note_long_stall()
         if disk.is_isolated and self._timeout_s > 0 and stalled_s >= max(self._timeout_s, STALL_S) and self._has_alternative():
             disk.give_up(stalled_s)
         if disk.failure is not None:

@@ -132,9 +132,13 @@ class DiskHealth:
             self._crawling_until_s = now_s + CRAWLING_HOLD_S
         return since_s
 
+    def note_long_stall(self) -> None:
+        """Count a stall that continues as crawling."""
+        self._crawling_until_s = self.now_s() + CRAWLING_HOLD_S
+
     @property
     def is_crawling(self) -> bool:
-        """Whether writes complete, but keep taking too long. One stall, or a suspension of the process, does not count."""
+        """Whether writes keep taking too long. One short stall, or a suspension of the process, does not count."""
         return self.now_s() < self._crawling_until_s
 
     def check(self) -> float:
