@@ -13,7 +13,7 @@ import pytest
 from tests.simulator.durability.simulation import simulate_compaction, simulate_durability
 
 SECONDS = 20
-SAMPLE = (13, 20, 39)
+SAMPLE = (11, 13, 20, 39)
 # What the sample must have done, or it shows nothing.
 REQUIRED = ("acknowledged", "wiped disk", "failed disk", "blackout", "start with different settings", "verifications")
 

@@ -6,6 +6,7 @@ import gc
 import pytest
 
 from odradek.base.identifiers import TopicPartition
+from odradek.broker.logs.journal_retirement import RETIREMENT_AGE_MS
 from odradek.broker.metrics.self_balancing import self_balancing_families
 from odradek.client.admin.core.config_calls import Resource
 from odradek.client.admin.core.topic_calls import NewTopic
@@ -92,6 +93,11 @@ class Disks:
         return sum(len(stored.content) for stored in mount.volume.root.entries[path.strip("/")].files())
 
 
+async def wait_for_empty_journals():
+    """A journal would take half of these tiny disks. The time is virtual."""
+    await asyncio.sleep(2 * RETIREMENT_AGE_MS / 1_000)
+
+
 def metrics(cluster):
     families = self_balancing_families(cluster.machines[cluster.controller_id].node._run._control.balancing)
     return {
@@ -107,6 +113,7 @@ def test_full_disk_is_relieved_within_its_broker(monkeypatch, has_restart):
 
     async def scenario(cluster, admin, fill):
         await fill([(1, 2, 3), (2, 3, 1), (3, 1, 2)] * 2, MIB)
+        await wait_for_empty_journals()
         machine = cluster.machines[cluster.controller_id]
         if has_restart:
             await admin.alter_broker_settings([machine.node_id], {"replica.alter.log.dirs.io.max.bytes.per.second": 200_000})
@@ -133,6 +140,7 @@ def test_full_disk_is_relieved_by_other_brokers_and_no_further_than_needed(monke
 
     async def scenario(cluster, admin, fill):
         await fill([(1,), (2,), (3,)] * 4, MIB)
+        await wait_for_empty_journals()
         node = cluster.machines[1].node
         disks.fill_to(node, "/data", 0.95)
         await cluster.until("the disk is relieved", lambda: disks.ratio(node, "/data") < 0.8)
