@@ -270,7 +270,7 @@ def test_cascade_reports_what_it_drops(connection, notices):
     connection.execute("CREATE TABLE root (n int); CREATE VIEW branch AS SELECT n FROM root")
     connection.execute("CREATE VIEW twig AS SELECT n FROM branch; CREATE VIEW leaf AS SELECT n FROM twig")
     connection.execute("DROP VIEW twig CASCADE; DROP TABLE root CASCADE")
-    assert [one for one in notices if "CASCADE" in one] == ["CASCADE dropped the view LEAF.", "CASCADE dropped the view BRANCH."]
+    assert [one for one in notices if "CASCADE" in one] == ["CASCADE dropped the view leaf.", "CASCADE dropped the view branch."]
 
 
 def test_table_as_spark_writes_it(same):

@@ -280,6 +280,7 @@ class EngineSession:
         text = statement.text or format_statement(statement)
         tag = _tag(statement, text)
         change = Change(statement=statement, text=text, settings=self.settings, permissions=self.permissions, overrides=self.properties)
+        before = self._catalog_before(statement)
         try:
             await self._await_migrations(statement)
             outcome = await definitions.add(change, description or f"{tag} {unfolded(getattr(statement, 'name', ''))}")
@@ -287,8 +288,12 @@ class EngineSession:
             await self.permissions.thread.parse(text, self._report_failure, statement, error)
             raise
         assert outcome.command is not None
-        shown = str if (names := self.shown_names(statement)) is None else names.in_text
+        shown = str if (names := self.shown_names(statement, before)) is None else names.in_text
         return Answer(tag=tag, message=shown(outcome.command.warning or ""), warnings=list(map(shown, outcome.command.notices)))
+
+    def _catalog_before(self, statement: s.Statement) -> Catalog | None:
+        """The report of a CASCADE names what the catalog no longer has afterwards."""
+        return self.catalog if getattr(statement, "cascade", False) else None
 
     async def _await_migrations(self, statement: s.Statement) -> None:
         """A session that reads its own writes can use a new table or column in a view."""
@@ -347,8 +352,7 @@ class EngineSession:
                 return await self._parts.clients.print(statement, self.permissions)
             text = statement.text or format_statement(statement)
             await self._await_migrations(statement)
-            # The report of a CASCADE names what the catalog no longer has.
-            before = self.catalog if getattr(statement, "cascade", False) else None
+            before = self._catalog_before(statement)
             entity = await self._entity(statement, text, settings)
         if entity is not None:
             entity = {"@type": entity["@type"], "statementText": masked(text), "warnings": [], **entity}
