@@ -93,7 +93,8 @@ class Platform:
     def apply(self, text):
         (folder := self._directory / "folder").mkdir(exist_ok=True)
         (folder / "shop.sql").write_text(text)
-        assert main(["apply", str(folder), "-b", self.kafka.bootstrap, "--sql", self._server.url, "--yes"]) == 0, self._capfd.readouterr()
+        if main(["apply", str(folder), "-b", self.kafka.bootstrap, "--sql", self._server.url, "--yes"]) != 0:
+            raise Failed(self._capfd.readouterr().err)
 
     def port(self, query):
         notices = []
@@ -128,11 +129,21 @@ def read(connection, query):
         raise Failed(str(error)) from None
 
 
+def with_limit_first(query):
+    """Both oracles compute the columns of the rows that a LIMIT then omits, so they fail if such a row overflows."""
+    limited = re.fullmatch(r"SELECT (.*?) (FROM orders o .*) (ORDER BY o\.id DESC LIMIT \d+)", query)
+    if limited is None:
+        return query
+    columns, rows, limit = limited.groups()
+    return f"SELECT {columns} {rows} AND o.id IN (SELECT o.id {rows} {limit})"
+
+
 class History:
     def __init__(self, rng, platform, oracles):
         self._rng, self._platform, self._oracles = rng, platform, oracles
         self._generator = Pipelines(rng)
         self.outcomes = Counter()
+        self.failures = []
         self.customers, self.orders = self._generator.customers(), []
         self.views = {f"v{number}": self._generator.query() for number in range(QUERY_COUNT)}
         self.streams = {f"s{number}": self._generator.stream_query() for number in range(max(1, QUERY_COUNT // 5))}
@@ -151,17 +162,28 @@ class History:
         self._oracles.execute(f"INSERT INTO orders VALUES {values_of(orders)}")
         self.orders += orders
 
-    def definitions(self):
-        views = [f"CREATE MATERIALIZED VIEW {name} AS {query};" for name, query in self.views.items()]
-        return "\n".join([DECLARATIONS, *views, *(f"CREATE STREAM {name} AS {query};" for name, query in self.streams.items())])
+    def apply_definitions(self):
+        """A stream that selects its key twice is rejected, so follow that error's remedy."""
+        views = "\n".join(f"CREATE MATERIALIZED VIEW {name} AS {query};" for name, query in self.views.items())
+        streams = "\n".join(f"CREATE STREAM {name} AS {query};" for name, query in self.streams.items())
+        try:
+            self._platform.apply(f"{DECLARATIONS}\n{views}\n{streams}")
+        except Failed as error:
+            if "use AS_VALUE" not in str(error):
+                raise
+            corrected = streams.replace(", o.customer AS c2", ", AS_VALUE(o.customer) AS c2")
+            self._platform.apply(f"{DECLARATIONS}\n{views}\n{corrected}")
 
     def compare(self, entry_point, query, run, argument):
         expected = self._oracles.results(query)
         try:
             rows, notices = run(argument)
-        except Failed:
+        except Failed as error:
             self.outcomes[entry_point, "failed" if len(expected) == 2 else "failed, as an oracle"] += 1
+            if len(expected) == 2:
+                self.failures.append(f"{entry_point}: {query}: {error}")
             return
+        expected = expected or self._oracles.results(with_limit_first(query))
         assert expected, f"{entry_point} returned rows, but both oracles fail: {query}"
         assert ([Counter(rows)] * len(expected), notices) == (expected, []), (entry_point, query)
         self.outcomes[entry_point, "equal"] += 1
@@ -212,7 +234,7 @@ def test_each_read_equals_both_oracles_or_fails(oracle, tmp_path, capfd, number)
         history = History(random.Random(random_seed()), platform, oracles)
         history.write_customers()
         history.write_orders()
-        platform.apply(history.definitions())
+        history.apply_definitions()
         embedded = odradek.sql.connect(bootstrap=platform.kafka.bootstrap, settings={"state.dir": str(tmp_path / "embedded")})
         stack.enter_context(embedded)
         clients = {
@@ -233,14 +255,16 @@ def test_each_read_equals_both_oracles_or_fails(oracle, tmp_path, capfd, number)
         platform.library(re.search(r"ALTER STREAM orders SKIP .*?;", str(unreadable.value))[0])
         history.write_orders()
 
+        # The failures so far include those of the unreadable record.
         before = history.outcomes.copy()
+        history.failures.clear()
         history.compare_queries(clients, QUERY_COUNT)
         history.compare_views()
         history.compare_streams()
         history.compare_scripts(tmp_path / "script.sql", capfd)
 
     with capfd.disabled():
-        print(f"\n{sorted(history.outcomes.items())}")
+        print(f"\n{sorted(history.outcomes.items())}", *history.failures, sep="\n")
     # A platform that fails every read would pass the comparisons.
     after = history.outcomes - before
     assert sum(count for (_, outcome), count in after.items() if outcome == "failed") <= after.total() / 3

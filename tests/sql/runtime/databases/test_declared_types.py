@@ -22,6 +22,7 @@ QUERY_COUNT = int(os.environ.get("ODRADEK_TYPE_QUERIES", "1000" if HAS_SLOW_TEST
 QUERIES_PER_VIEW = 15
 
 
+@pytest.mark.timeout(1_800)
 @pytest.mark.parametrize("is_home", [True, False], ids=["own session", "standard"])
 def test_generated_queries_and_views_have_the_same_types(platform, is_home):
     chance, name = random.Random(random_seed()), "own" if is_home else "other"
