@@ -26,6 +26,7 @@ from tests.system.simulation.planted_client_bugs import PLANTED_CLIENT_BUGS, off
 from tests.system.simulation.planted_cluster_bugs import (
     PLANTED_CLUSTER_BUGS,
     followers_cut_to_the_high_watermark,
+    followers_fetch_before_the_sync,
     followers_join_before_they_have_caught_up,
     proposed_sets_count_at_once,
     replicas_keep_the_holes_of_power_cuts,
@@ -62,6 +63,7 @@ FIRST_SEEDS: Final[Mapping[Plant, int]] = {
     log_end_counts_as_recovery_point: 14,
     followers_join_before_they_have_caught_up: 1,
     followers_cut_to_the_high_watermark: 8,
+    followers_fetch_before_the_sync: 21,
     proposed_sets_count_at_once: 2,
     replicas_keep_the_holes_of_power_cuts: 28,
     offsets_are_committed_before_records_are_handed_out: 1,
