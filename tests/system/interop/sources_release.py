@@ -171,10 +171,13 @@ class Sources(Processing):
         with self.sql() as sql:
             eventually(lambda: [row[3] for row in sql.execute("SHOW SINKS")], ["RUNNING"] * len(SQL_SINKS), WAIT_S)
 
+    def change_records(self, topic=ORDERS_TOPIC, *, check=True):
+        output = self.run(f"consume {topic} -e -o json -b {self.bootstrap} --registry {self.registry}", check=check)
+        return [json.loads(line) for line in output.splitlines()]
+
     def events(self, topic=ORDERS_TOPIC):
         """Empty if the topic does not exist yet."""
-        output = self.run(f"consume {topic} -e -o json -b {self.bootstrap} --registry {self.registry}", check=False)
-        return [json.loads(line)["value"] for line in output.splitlines()]
+        return [record["value"] for record in self.change_records(topic, check=False)]
 
     def mirror_orders(self):
         """Run the mirror until it has each event exactly once."""

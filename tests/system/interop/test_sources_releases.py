@@ -34,8 +34,7 @@ MIGRATIONS = (
 
 def operations(platform):
     """The kinds of one table's change events by position, in which a second snapshot or a duplicate would show."""
-    output = platform.run(f"consume {stored.ORDERS_TOPIC} -e -o json -b {platform.bootstrap} --registry {platform.registry}")
-    records = map(json.loads, output.splitlines())
+    records = platform.change_records()
     return {(record["partition"], record["offset"]): record["value"]["op"] for record in records if record["value"]}
 
 
