@@ -62,7 +62,7 @@ class LogFlushes:
 
     def end(self) -> list[Log]:
         """Apply the outcome, and return the logs that were not flushed. Those are offline, unless their flush can be retried."""
-        # A work keeps its files open, and this object lives until the next round. A deleted segment must free its space before that.
+        # A work keeps its files open. A deleted segment must free its space even if something still refers to the ended round.
         works, self._works = self._works, []
         failures, self._failures = self._failures, {}
         failed: list[Log] = []
