@@ -59,9 +59,10 @@ def plan_privileges(
     """`state` is the whole state, and `topics` are those that the caller sees."""
     targets = [_authorized_target(statement, relation, state, topics, permissions) for relation in statement.relations]
     grantees = list(map(principals.named, statement.grantees))
-    rights = [
-        _Right(target, operation, grantee) for target in targets for operation in _operations(statement, target) for grantee in grantees
-    ]
+    rights: list[_Right] = []
+    for target in targets:
+        for operation in _operations(statement, target):
+            rights += [_Right(target, operation, grantee) for grantee in grantees]
     if statement.is_grant:
         return _granted(rights, principals.acls)
     return _revoked(rights, principals.acls, state, permissions)

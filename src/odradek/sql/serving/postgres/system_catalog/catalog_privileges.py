@@ -214,9 +214,12 @@ class Privileges:
     def _granted_by_name(self) -> dict[str, dict[str, list[str]]]:
         found: dict[str, dict[str, list[str]]] = {}
         entries = frozenset() if self._acls is None else self._acls.acls
-        grants = [grant for acl in entries if (grant := acl if is_view_grant(acl) else marked_grant(acl)) is not None and grant in entries]
-        for grant in sorted(grants, key=lambda acl: (acl.principal, _GRANTED[acl.operation])):
-            found.setdefault(grant.name, {}).setdefault(_name(grant.principal), []).append(_GRANTED[grant.operation])
+        view_grants = filter(is_view_grant, entries)
+        # A mark can outlast its ACL.
+        topic_grants = entries.intersection(map(marked_grant, entries))
+        for grant in sorted([*view_grants, *topic_grants], key=lambda acl: (acl.principal, _GRANTED[acl.operation])):
+            privileges_by_grantee = found.setdefault(grant.name, {})
+            privileges_by_grantee.setdefault(_name(grant.principal), []).append(_GRANTED[grant.operation])
         return found
 
     def _possible_grantees(self, relation: Relation) -> list[str]:
