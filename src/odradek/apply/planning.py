@@ -14,6 +14,7 @@ from odradek.apply.connectors import plan_connectors
 from odradek.apply.errors import ApplyError
 from odradek.apply.folder import Folder
 from odradek.apply.impact import add_impact, can_affect_services
+from odradek.apply.role_deletions import check_deleted_roles
 from odradek.apply.schemas import call, plan_schemas, plan_subject_deletions
 from odradek.apply.subfolders import LOCK_FILE
 from odradek.apply.topics import plan_topic_deletions, plan_topics
@@ -75,6 +76,7 @@ def make_plan(cluster: Cluster, folder: Folder) -> Plan:
             _add_costs_of_query_topics(plan, folder, usage)
             _prune_topics(plan, cluster, [one for one in topics if not uses.owns(one.name)], uses, usage)
             _prune_subjects(plan, cluster, folder, subjects, uses)
+            check_deleted_roles(plan, cluster)
     if any(map(can_affect_services, plan.changes)):
         add_impact(plan, usage.reported, plan.existing_acls)
     cluster.progress.clear()

@@ -5,15 +5,17 @@ Several requests make one change, so each is ordered such that an interruption a
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
-from typing import final
+from typing import Final, final
 
 from odradek.base.errors import OdradekError
 from odradek.base.suggestions import did_you_mean
 from odradek.security.acl import ROLE_PREFIX, Acl, AclFilter, AclOperation, PatternType, Permission, ResourceKind
 from odradek.security.roles import Memberships, existence, is_membership, is_role, membership, role_name_mistake
 from odradek.security.sentences import membership_chain, quoted, who
+
+_OWNED_SHOWN_MAX: Final = 5
 
 
 class RoleMistake(OdradekError):
@@ -32,6 +34,11 @@ class UnknownRole(RoleMistake):
 @final
 class RoleExists(RoleMistake):
     """A role or a user has the name."""
+
+
+@final
+class RoleOwnsWork(RoleMistake):
+    """What it owns would stop, and then belong to the next role of its name."""
 
 
 def require_role(memberships: Memberships, principal: str) -> None:
@@ -94,6 +101,16 @@ def entries_of_role(acls: Collection[Acl], role: str) -> list[Acl]:
     if not entries:
         require_role(Memberships(acls), role)
     return entries
+
+
+def require_nothing_owned(role: str, owned: Sequence[str], remedy: str) -> None:
+    """Call this before deleting a role, with the descriptions of its SQL definitions and connectors. Raises RoleOwnsWork."""
+    if not owned:
+        return
+    shown = ", ".join(owned[:_OWNED_SHOWN_MAX])
+    if len(owned) > _OWNED_SHOWN_MAX:
+        shown += f" and {len(owned) - _OWNED_SHOWN_MAX} more"
+    raise RoleOwnsWork(f"{who(role)} cannot be deleted, because it owns {shown}", remedy)
 
 
 def deletion_filters(role: str) -> list[AclFilter]:

@@ -33,6 +33,7 @@ from odradek.security.sentences import who
 COLUMNS: Final = ("user", "credentials", "acls", "tokens", "result")
 # Brokers learn of the temporary password at different times.
 LOGIN_PAUSES_S: Final = (0.1, 0.2, 0.5, 1, 2, 4)
+_REASSIGNMENT_HELP: Final = "the user was not revoked; fix that and run the command again, or omit --reassign-to to revoke the user now"
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -99,7 +100,7 @@ async def _reassignment(admin: AdminClient, options: argparse.Namespace) -> Reas
         require_role(Memberships(await _acls(admin, AclFilter())), options.reassign_to)
     except RoleMistake as mistake:
         raise failure_of(mistake) from mistake
-    return Reassignment(options, f"User:{options.user}", options.reassign_to)
+    return Reassignment(options, f"User:{options.user}", options.reassign_to, _REASSIGNMENT_HELP)
 
 
 async def _acls(admin: AdminClient, matching: AclFilter) -> Sequence[Acl]:

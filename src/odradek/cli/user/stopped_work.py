@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import argparse
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import Future
-from contextlib import suppress
 from functools import partial
 from typing import Any, Final, NamedTuple
 
@@ -37,11 +36,12 @@ class Work(NamedTuple):
 
 
 class StoppedWork(NamedTuple):
-    """`unchecked` has a note for each service that could not be queried."""
+    """`unchecked` has a note for each service that could not be queried, and `failures` the reasons of those with a known URL."""
 
     principal: str
     found: list[Work]
     unchecked: list[str]
+    failures: Sequence[str] = ()
 
     @property
     def rows(self) -> list[dict[str, object]]:
@@ -65,7 +65,7 @@ def stopped_work(options: argparse.Namespace, principal: str) -> StoppedWork:
     """A service that fails must not prevent a revocation, so it only gets a note."""
     services = ContextServices(options)
     found: list[Work] = []
-    unchecked = []
+    unchecked, failures = [], []
     searches: list[tuple[str, str, str, Callable[[ContextServices, str, str], list[Work]]]] = [
         (SQL_URL, "--sql", "sources, views, queries and sinks", _of_sql),
         (CONNECT_URL, "--connect", "connectors", connectors_of),
@@ -73,17 +73,19 @@ def stopped_work(options: argparse.Namespace, principal: str) -> StoppedWork:
     for service, option, what, search in searches:
         try:
             if (url := services.url(service)) is None:
-                unchecked.append(f"note: any {what} of the user stop too; a context with {option} URL lists them")
+                unchecked.append(f"note: any {what} of {who(principal)} stop too; a context with {option} URL lists them")
                 continue
             connectors = {work.connector for work in found}
             listed = _within(options.timeout / 1_000, partial(search, services, url, principal))
             found += [work for work in listed if work.kind != "connector" or work.name not in connectors]
         except TimeoutError:
-            unchecked.append(f"warning: any {what} of the user stop too, but the service has not listed them within --timeout")
+            failures.append(f"the service has not listed its {what} within --timeout")
+            unchecked.append(f"warning: any {what} of {who(principal)} stop too, but the service has not listed them within --timeout")
         except Exception as error:
             reason = error.what if isinstance(error, ExplainedError) else str(error).partition("\n")[0]
-            unchecked.append(f"warning: any {what} of the user stop too, but they cannot be listed: {reason}")
-    return StoppedWork(principal, found, unchecked)
+            failures.append(reason)
+            unchecked.append(f"warning: any {what} of {who(principal)} stop too, but they cannot be listed: {reason}")
+    return StoppedWork(principal, found, unchecked, failures)
 
 
 def _within(timeout_s: float, search: Callable[[], list[Work]]) -> list[Work]:
@@ -124,19 +126,13 @@ def sql_entities(services: ContextServices, url: str) -> Callable[[str], Any]:
     return lambda statement: connection.execute(statement).entity
 
 
-def reassign_statement(principal: str, new_owner: str) -> str:
-    from odradek.sql.language.syntax.formatting import string_literal
-
-    return f"REASSIGN OWNED BY {string_literal(principal)} TO {string_literal(new_owner)}"
-
-
 def definitions_in(reassignment: Any, principal: str) -> list[Work]:
     return [Work(definition["kind"], definition["name"], principal) for definition in reassignment["definitions"]]
 
 
 def _of_sql(services: ContextServices, url: str, principal: str) -> list[Work]:
     entity = sql_entities(services, url)
-    from odradek.sql.errors import SqlError
+    from odradek.sql.language.syntax.formatting import reassign_statement
     from odradek.sql.language.types.sql_types import backquoted
 
     found, relations = [], set()
@@ -154,9 +150,7 @@ def _of_sql(services: ContextServices, url: str, principal: str) -> list[Work]:
             found.append(Work(kind, name, query.get("owner")))
     sinks = [sink for sink in entity("SHOW SINKS")["sinks"] if sink["owner"] == principal or sink["relation"] in relations]
     found += [Work("sink", sink["name"], sink["owner"], sink["connector"]) for sink in sinks]
-    # A server without owners rejects this.
-    with suppress(SqlError):
-        owned = definitions_in(entity(f"EXPLAIN {reassign_statement(principal, principal)}"), principal)
-        found += [work for work in owned if work.kind in _PASSIVE_KINDS]
+    owned = definitions_in(entity(f"EXPLAIN {reassign_statement(principal, principal)}"), principal)
+    found += [work for work in owned if work.kind in _PASSIVE_KINDS]
     # A view that is being replaced has two queries.
     return list(dict.fromkeys(found))

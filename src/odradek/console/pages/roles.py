@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
+from http import HTTPStatus
 from typing import Final, NamedTuple
 
 from starlette.responses import Response
 
 from odradek.base.error_codes import ErrorCode
+from odradek.base.sql_labels import sql_label
 from odradek.client import BrokerError
 from odradek.client.admin.core.acl_calls import exact_filter
 from odradek.console.errors import Failure
@@ -17,7 +19,8 @@ from odradek.console.http.page import Change, Page, Routes
 from odradek.security import role_changes
 from odradek.security.acl import ROLE_PREFIX, principal_mistake
 from odradek.security.roles import Memberships, is_membership, member_principal, role_principal
-from odradek.security.sentences import who
+from odradek.security.sentences import quoted, who
+from odradek.sql.language.syntax.formatting import reassign_statement
 
 routes: Final = Routes()
 
@@ -39,7 +42,7 @@ def role_failures() -> Iterator[None]:
 
 def _capitalized(text: str) -> str:
     """Any other first word may be a name."""
-    return text[0].upper() + text[1:] if text.partition(" ")[0] in ("a", "add", "choose", "create", "it", "the") else text
+    return text[0].upper() + text[1:] if text.partition(" ")[0] in ("a", "add", "choose", "create", "drop", "it", "the") else text
 
 
 @routes.get("/security/roles")
@@ -103,6 +106,26 @@ def unassign_role(page: Page) -> Change:
     return Change(command=page.command("role", "unassign", name, member), audit=audit, run=run, confirm=member)
 
 
+async def _owned_definitions(page: Page, role: str) -> list[str]:
+    if page.cluster.sql is None:
+        return []
+    server = page.access.service("The SQL server", page.cluster.sql)
+    (listed,) = await server.call("POST", "ksql", body={"ksql": f"EXPLAIN {reassign_statement(role, role)};"})
+    return [f"the {definition['kind']} {sql_label(definition['name'])}" for definition in listed["definitions"]]
+
+
+async def _owned_connectors(page: Page, role: str) -> list[str]:
+    if page.cluster.connect is None:
+        return []
+    worker = page.access.service("Connect", page.cluster.connect)
+    owned = []
+    for name in sorted(await worker.call("GET", "connectors")):
+        response = await worker.call("GET", "connectors", name, "owner", accepted=(HTTPStatus.NOT_FOUND,))
+        if response.get("owner") == role:
+            owned.append(f"the connector {quoted(name)}")
+    return owned
+
+
 @routes.action("/security/roles/delete")
 def delete_role(page: Page) -> Change:
     name = page.form.required("name")
@@ -111,6 +134,8 @@ def delete_role(page: Page) -> Change:
     async def run() -> str:
         with role_failures():
             role_changes.entries_of_role(await page.admin.acls.list(), role)
+            owned = [*await _owned_definitions(page, role), *await _owned_connectors(page, role)]
+            role_changes.require_nothing_owned(role, owned, "drop them first, or run `odradek role delete` with --reassign-to")
         for matching in role_changes.deletion_filters(role):
             await page.admin.acls.delete(matching)
         return f"Deleted {who(role)} with its memberships and ACLs."

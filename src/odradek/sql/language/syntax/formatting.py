@@ -24,6 +24,11 @@ def quoted_if_needed(name: str) -> str:
     return name if re.fullmatch(r"[A-Z_][A-Z0-9_]*", name) and name not in RESERVED else backquoted(name)
 
 
+def reassign_statement(principal: str, new_owner: str) -> str:
+    """With EXPLAIN and the same principal twice, the statement lists what that principal owns."""
+    return f"REASSIGN OWNED BY {string_literal(principal)} TO {string_literal(new_owner)}"
+
+
 def string_literal(text: str) -> str:
     return "'" + text.replace("'", "''") + "'"
 

@@ -2,23 +2,27 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from itertools import chain
-from typing import Final
 
 from odradek.security.acl import USER_PREFIX, Acl, Permission
 from odradek.security.authorizer import EVERYBODY
-from odradek.security.role_changes import deletion_filters, ended_memberships, entries_of_role, new_memberships, new_role
+from odradek.security.role_changes import (
+    deletion_filters,
+    ended_memberships,
+    entries_of_role,
+    new_memberships,
+    new_role,
+    require_nothing_owned,
+)
 from odradek.security.roles import Memberships, role_principal
-from odradek.security.sentences import membership_chain, sentence, who
+from odradek.security.sentences import membership_chain, quoted, sentence
 from odradek.security.service_authorizer import ServiceAuthorizer
-from odradek.sql.errors import SqlError
 from odradek.sql.language.syntax import statements as s
 from odradek.sql.runtime.access.owned import owned_by
 from odradek.sql.runtime.access.principals import Principals
 from odradek.sql.runtime.server.acl_edits import AclEdit
 from odradek.sql.runtime.server.state import State
-
-_HAS_DEPENDENTS: Final = "2BP01"
 
 
 def plan_create_role(statement: s.CreateRole, principals: Principals) -> AclEdit:
@@ -29,14 +33,15 @@ def plan_create_role(statement: s.CreateRole, principals: Principals) -> AclEdit
     return AclEdit(created=new_role(principals.acls.memberships, user_names, role, map(principals.named, statement.members)))
 
 
-def plan_drop_role(statement: s.DropRole, acls: ServiceAuthorizer, state: State) -> AclEdit:
+def plan_drop_role(statement: s.DropRole, acls: ServiceAuthorizer, state: State, connector_owners: Mapping[str, str | None]) -> AclEdit:
     roles = [role for role in map(role_principal, statement.names) if acls.memberships.exists(role) or not statement.if_exists]
     deleted: list[Acl] = []
     for role in roles:
         entries = entries_of_role(acls.acls, role)
-        if owned := owned_by(state, [role]):
-            message = f"Cannot drop {who(role)}, because it owns {', '.join(map(str, owned[:5]))}."
-            raise SqlError(message, hint="Run REASSIGN OWNED first.", sqlstate=_HAS_DEPENDENTS)
+        definitions = [str(definition) for definition in owned_by(state, [role])]
+        require_nothing_owned(role, definitions, "Run REASSIGN OWNED first")
+        connectors = [f"the connector {quoted(name)}" for name, owner in connector_owners.items() if owner == role]
+        require_nothing_owned(role, connectors, "Drop them first, or run `odradek role delete` with --reassign-to")
         deleted += chain.from_iterable(filter(step.matches, entries) for step in deletion_filters(role))
     deleted = list(dict.fromkeys(deleted))
     warnings = [f"This denial no longer applies: {sentence(acl)}" for acl in deleted if acl.permission is Permission.DENY]

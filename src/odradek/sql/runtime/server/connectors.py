@@ -105,6 +105,20 @@ class Connectors:
                 connectors.append({"name": name, "type": kind, "className": one["info"]["config"].get("connector.class"), "state": summary})
         return {"@type": "connector_list", "connectors": connectors}
 
+    async def owners(self) -> dict[str, str | None]:
+        """The principal that owns each connector. It is empty without a configured worker."""
+        if CONNECT_URL.name not in self._settings.given:
+            return {}
+        owners = {}
+        for name in sorted(await self.call("list connectors", "GET", "connectors")):
+            try:
+                owners[name] = (await self.call("read a connector's owner", "GET", "connectors", name, "owner"))["owner"]
+            except ConnectFailed as error:
+                # The connector has just been deleted, or the worker is Java's.
+                if error.status != HTTPStatus.NOT_FOUND:
+                    raise
+        return owners
+
     async def plugins(self) -> Entity:
         found = await self.call("list connector plugins", "GET", "connector-plugins")
         plugins = [{"className": one["class"], "type": one["type"], "version": one.get("version")} for one in found]

@@ -49,7 +49,7 @@ class SessionDefinitions:
     async def _defer_privileges(self, statement: s.ChangePrivileges) -> Answer:
         """dbt grants privileges on a relation that its transaction has just renamed."""
         check_login(self._session.permissions.caller)
-        edit = await self._session.access.plan(statement, self._transactions.deferred_edits)
+        edit = await self._session.access.plan(statement, self._session.settings, self._transactions.deferred_edits)
         self._transactions.defer(edit, partial(self._session.access.apply, edit))
         return Answer(tag="GRANT" if statement.is_grant else "REVOKE", warnings=list(edit.warnings))
 

@@ -9,7 +9,7 @@ from typing import Final, final
 
 from odradek.security.acl import CLUSTER_NAME, GROUP_PREFIX, USER_PREFIX, Acl
 from odradek.security.authorizer import EVERYBODY
-from odradek.security.role_changes import RoleExists, RoleMistake, UnknownRole
+from odradek.security.role_changes import RoleExists, RoleMistake, RoleOwnsWork, UnknownRole
 from odradek.security.sentences import who
 from odradek.security.service_authorizer import ServiceAuthorizer
 from odradek.security.sql_grants import MARK_PREFIX, mark_of, marked_grant
@@ -22,6 +22,7 @@ from odradek.sql.runtime.access.privilege_edits import plan_privileges
 from odradek.sql.runtime.access.role_edits import plan_create_role, plan_drop_role, plan_members
 from odradek.sql.runtime.server.acl_edits import AclEdit, apply_edit, current_acls, named_acls
 from odradek.sql.runtime.server.cluster import as_sql_errors
+from odradek.sql.runtime.server.connectors import Connectors
 from odradek.sql.runtime.server.permissions import Permissions
 from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.settings import SqlSettings
@@ -31,7 +32,7 @@ from odradek.sql.sqlstates import UNDEFINED_OBJECT
 type AclStatement = s.CreateRole | s.DropRole | s.ChangeMembers | s.ChangePrivileges
 
 ACL_STATEMENTS: Final = (s.CreateRole, s.DropRole, s.ChangeMembers, s.ChangePrivileges)
-_SQLSTATES: Final = {UnknownRole: UNDEFINED_OBJECT, RoleExists: "42710"}
+_SQLSTATES: Final = {UnknownRole: UNDEFINED_OBJECT, RoleExists: "42710", RoleOwnsWork: "2BP01"}
 _INVALID_GRANT: Final = "0LP01"
 
 
@@ -42,8 +43,8 @@ class AccessStatements:
     def __init__(self, services: Services, permissions: Permissions) -> None:
         self._services, self._permissions = services, permissions
 
-    async def run(self, statement: AclStatement) -> Entity:
-        edit = await self.plan(statement)
+    async def run(self, statement: AclStatement, settings: SqlSettings) -> Entity:
+        edit = await self.plan(statement, settings)
         await self.apply(edit)
         return {"@type": "access_change", "warnings": [{"message": warning} for warning in edit.warnings]}
 
@@ -61,7 +62,7 @@ class AccessStatements:
         with as_sql_errors():
             await apply_edit(self._services, self._permissions.caller, edit)
 
-    async def plan(self, statement: AclStatement, deferred: Sequence[AclEdit] = ()) -> AclEdit:
+    async def plan(self, statement: AclStatement, settings: SqlSettings, deferred: Sequence[AclEdit] = ()) -> AclEdit:
         """Authorize a statement. Without `--kafka-acls`, the engine has its user's own credentials, so the brokers do that."""
         services, permissions = self._services, self._permissions
         if services.access.needs_login and not services.access.has_acls:
@@ -79,7 +80,8 @@ class AccessStatements:
             if isinstance(statement, s.CreateRole):
                 return plan_create_role(statement, principals)
             if isinstance(statement, s.DropRole):
-                return plan_drop_role(statement, principals.acls, services.state)
+                connector_owners = await Connectors(settings, permissions).owners()
+                return plan_drop_role(statement, principals.acls, services.state, connector_owners)
             return plan_members(statement, principals)
         except RoleMistake as mistake:
             hint = mistake.remedy and _as_sentence(mistake.remedy)
@@ -110,6 +112,9 @@ class AccessStatements:
         """Check all transfers before the first one takes effect. Without `execute`, only list them."""
         services, permissions = self._services, self._permissions
         caller, access = permissions.caller, services.access
+        is_listing = execute is None and list(statement.previous_owners) == [statement.owner]
+        if not access.has_acls and is_listing:
+            return {"@type": "reassignment", "owner": None, "definitions": [], "message": "This server has no owners.", "warnings": []}
         if not access.has_acls:
             raise NotSupported("Only a server with --kafka-acls has owners.")
         await self._catch_up()
@@ -126,7 +131,7 @@ class AccessStatements:
                 principals.named(name)
 
         owned, state, owner = owned_by(services.state, previous), services.state, access.owner(access.owner_named(new_owner))
-        for definition in owned:
+        for definition in () if is_listing else owned:
             transfer = definition.transfer(new_owner)
             change = Change(statement=transfer, text=transfer.text, settings=settings, permissions=permissions)
             try:

@@ -446,7 +446,7 @@ class EngineSession:
                 self._set(statement)
                 return None
             case s.CreateRole() | s.DropRole() | s.ChangeMembers() | s.ChangePrivileges():
-                return await self.access.run(statement)
+                return await self.access.run(statement, settings)
             case s.ReassignOwned():
                 return await self.access.reassign(statement, settings, self._execute)
             case s.Explain(statement=s.ReassignOwned() as explained):
