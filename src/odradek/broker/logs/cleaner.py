@@ -313,7 +313,7 @@ class LogCleaner:
 
     def _note_cleaned(self, dirty: DirtyLog, end_offset: int, statistics: CleaningStatistics) -> None:
         dirty.log.first_dirty_offset = end_offset
-        self._expiry_of(dirty.log).on_cleaned(end_offset, self._clock.now_ms(), statistics.expiring_bytes)
+        self._expiry_of(dirty.log).on_cleaned(end_offset, self._clock.now_ms(), statistics)
         self.peers.end_cleaning(dirty.log, statistics.withheld_records, statistics.awaited_records)
         self._postponed_ms.pop(dirty.log.topic_partition, None)
         self._space_waits.pop(dirty.log, None)

@@ -7,6 +7,10 @@ A marker outlasts three compactions. If keys are created and deleted in small tr
 next compaction waits for 120 dirty bytes and leaves 144, and the log grows without any live data. Unlike in Kafka, expired batches
 therefore count towards `min.cleanable.dirty.ratio`. A batch counts only until the next compaction, so a tombstone that has to stay causes
 no repeated work.
+
+A compaction holds back the expired batches that a replica, a standby, a backup or a group still needs. They count again once they are
+released. Every compaction of a log could coincide with a backup's base, which holds back everything. So if the released batches alone
+exceed half of the ratio, the compaction is repeated, but only once. The other half is for the markers that those tombstones keep alive.
 """
 
 from __future__ import annotations
@@ -14,7 +18,8 @@ from __future__ import annotations
 from typing import Final, final
 
 from odradek.config.topic.log_configuration import LONG_MAX
-from odradek.storage.cleaner.cleanable import first_dirty_offset_of
+from odradek.storage.cleaner.cleanable import clean_offset_of, first_dirty_offset_of
+from odradek.storage.cleaner.statistics import CleaningStatistics
 from odradek.storage.log.log import Log
 
 # What expires in a reopened log is unknown. It is assumed to be half of the log if that is at most this size, and so cheap to compact.
@@ -29,32 +34,49 @@ class TombstoneExpiry:
         self._log = log
         # In descending order. There are several after `delete.retention.ms` was lowered.
         self._horizons_ms: list[int] = []
-        # What the last compaction has stamped, and when that expires.
+        # What compactions have stamped and could not remove yet, and when all of that has expired.
         self._expiring_bytes = 0
         self._expiry_ms = now_ms
+        # What the last compaction has held back, and whether that is enough to repeat it after the release.
+        self._held_bytes = 0
+        self._is_worth_repeating = False
+        self._is_released = False
         if log.first_dirty_offset is not None:
             clean_bytes = sum(segment.size for segment in log.segments if segment.base_offset < log.first_dirty_offset)
-            self.on_cleaned(log.first_dirty_offset, now_ms, clean_bytes // 2 if clean_bytes <= SMALL_LOG_BYTES else 0)
+            expiring_bytes = clean_bytes // 2 if clean_bytes <= SMALL_LOG_BYTES else 0
+            self.on_cleaned(log.first_dirty_offset, now_ms, CleaningStatistics(expiring_bytes=expiring_bytes))
 
     def expired_bytes(self, now_ms: int) -> int:
-        return self._expiring_bytes if now_ms >= self._expiry_ms else 0
+        expired_bytes = self._expiring_bytes if now_ms >= self._expiry_ms else 0
+        released_bytes = self._held_bytes if self._is_released else 0
+        return expired_bytes + released_bytes
 
-    def on_cleaned(self, end_offset: int, now_ms: int, expiring_bytes: int) -> None:
-        horizon_ms = now_ms + self._log.configuration.delete_retention_ms
-        self._expiring_bytes, self._expiry_ms = expiring_bytes, horizon_ms
+    def on_cleaned(self, end_offset: int, now_ms: int, statistics: CleaningStatistics) -> None:
+        configuration = self._log.configuration
+        horizon_ms = now_ms + configuration.delete_retention_ms
+        unexpired_bytes = self._expiring_bytes if now_ms < self._expiry_ms else 0
+        self._expiring_bytes, self._expiry_ms = unexpired_bytes + statistics.expiring_bytes, horizon_ms
+        was_repetition = self._log.repeats_cleaning_until >= 0
+        tolerated_bytes = statistics.written_bytes * configuration.min_cleanable_dirty_ratio / 2
+        self._held_bytes = statistics.held_bytes
+        self._is_worth_repeating = self._held_bytes > tolerated_bytes and not was_repetition
+        self._is_released = False
         if end_offset > self._log.repeats_cleaning_until:
             self._horizons_ms = [*(one for one in self._horizons_ms if one > horizon_ms), horizon_ms]
         if end_offset >= self._log.repeats_cleaning_until:
             self._log.repeats_cleaning_until = -1
 
     def on_released(self, now_ms: int) -> None:
-        """Schedule a compaction now, because other replicas no longer need what the last one kept for them."""
+        """A compaction could now remove some of what the last one has held back."""
+        self._is_released = True
         self._horizons_ms = [*(horizon_ms for horizon_ms in self._horizons_ms if horizon_ms > now_ms), now_ms]
 
     def mark_dirty_if_due(self, now_ms: int) -> None:
         """Call this while the log is not being cleaned."""
         log = self._log
         is_due = self._horizons_ms and self._horizons_ms[-1] <= now_ms and log.configuration.max_compaction_lag_ms != LONG_MAX
-        if is_due and first_dirty_offset_of(log) == log.log_end_offset:
+        is_idle = first_dirty_offset_of(log) == log.log_end_offset
+        if (is_due and is_idle) or (self._is_released and self._is_worth_repeating):
             self._horizons_ms = [one for one in self._horizons_ms if one > now_ms]
-            log.repeats_cleaning_until, log.first_dirty_offset = log.log_end_offset, log.log_start_offset
+            self._is_worth_repeating = False
+            log.repeats_cleaning_until, log.first_dirty_offset = clean_offset_of(log), log.log_start_offset
