@@ -8,16 +8,16 @@ orders   -> a source, a sink of its table, and a join with a sink
 import json
 from collections import Counter, defaultdict
 from contextlib import ExitStack
-from datetime import UTC, datetime
 
 import psycopg
 
-from odradek.client import NewTopic, Resource, ResourceType, TopicPartition, TransactionAborted
+from odradek.client import NewTopic, Resource, ResourceType, TopicPartition
 from odradek.client.blocking import Admin, Consumer, Producer
 from tests.year.clock import WEEK_S, now_ms
 from tests.year.deployment import HOST, PROGRAMS
 from tests.year.expiry import read_all
 from tests.year.ledger import ACCOUNT_COUNT, CUSTOMER_COUNT, ORDER_COUNT, RECENT_HOURS, Ledger, Payment
+from tests.year.payments import write_payments
 
 PARTITION_COUNT = 2
 PAYMENTS_PER_TRANSACTION = 24
@@ -92,25 +92,13 @@ class Shop(ExitStack):
         self.change_orders(transaction_count)
         self.dispatch_jobs()
         self.pay(is_aborted=True)
-        try:
-            self.pay()
-        except TransactionAborted:
-            # A step of the clock can time the transaction out.
-            self._payer.abort_transaction()
-            self.pay()
+        self.pay()
 
     def pay(self, *, is_aborted=False):
         accounts = [f"account-{index % ACCOUNT_COUNT}" for index in range(PAYMENTS_PER_TRANSACTION)]
         payments = [Payment(account, self._rng.randrange(10**10), now_ms()) for account in accounts]
-        self._payer.begin_transaction()
-        for account, cents, paid_ms in payments:
-            paid = datetime.fromtimestamp(paid_ms / 1_000, UTC).isoformat()
-            self._payer.send("payments", json.dumps({"account": account, "cents": cents, "paid": paid}), key=account)
-        self._payer.flush()
-        if is_aborted:
-            self._payer.abort_transaction()
-        else:
-            self._payer.commit_transaction()
+        write_payments(self._payer, payments, is_aborted=is_aborted)
+        if not is_aborted:
             self.ledger.payments += payments
 
     def dispatch_jobs(self):
