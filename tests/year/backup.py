@@ -5,9 +5,16 @@ bucket reaches its lasting size in the fifth week.
 """
 
 import shutil
+from contextlib import suppress
 
+from odradek.backup.errors import DamagedObject
 from odradek.backup.expiry import BASES_PER_WINDOW
+from odradek.backup.format import Base
+from odradek.backup.histories import histories_in
 from odradek.backup.names import BASE, parse_name
+from odradek.backup.reader import HistoryReader
+from odradek.buckets.directory_bucket import DirectoryBucket
+from odradek.storage.files.filesystem import RealFileSystem
 from tests.year.clock import DAY_S, now_ms
 
 # One base precedes the window, and one is new. Each kill or expired lease can add another.
@@ -40,3 +47,18 @@ class Backup:
         self._shop.check_payments()
         self._shop.check()
         deployment.stop()
+
+
+def bytes_in_bases(path, name_part):
+    """The size of the copies that all bases in a folder have of the topics with this text in their name."""
+    bucket = DirectoryBucket(RealFileSystem(), str(path))
+    size = 0
+    for history in histories_in(bucket.objects()).values():
+        reader = HistoryReader(bucket, history)
+        topics = reader.state_at(history.points[-1]).topics
+        topic_ids = {topic_id for topic_id, topic in topics.items() if name_part in topic.name}
+        for base in history.bases:
+            # The base may have expired since the listing.
+            with suppress(DamagedObject):
+                size += sum(extent.size for extent in reader.open(base, Base).header.extents if extent.topic_id in topic_ids)
+    return size

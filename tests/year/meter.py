@@ -9,12 +9,14 @@ from math import inf
 from pathlib import Path
 
 from tests.year import processes
+from tests.year.backup import bytes_in_bases
 from tests.year.clock import real_time_s
 from tests.year.growth import IDLE, REFERENCE
 
 # The share of a core that a process uses for its heartbeats and periodic work.
 IDLE_SHARE = 0.03
 # The sizing page lists this topic as growing with each statement. So its size per week is judged, and its files are not counted.
+# Each base of the backup has a copy of it, which is judged likewise.
 COMMAND_TOPIC = "_command_topic"
 # SQLite reuses its write-ahead log only once that has 1,024 pages, which takes a small store longer than a year.
 WAL_BYTES = 5 << 20
@@ -70,7 +72,7 @@ class Meter:
         self.note("count", "groups", len(admin.list_groups()))
         self.note("count", "transactional ids", len(admin.list_transactions()))
         self.note("count", "topics", len(admin.describe_topics(None).topics))
-        sample = self._sample | totals | _stored(self._deployment.disk, week)
+        sample = self._sample | totals | _stored(self._deployment.disk, self._deployment.bucket, week)
         sample[REFERENCE] = sum(self._loop_times_s) / len(self._loop_times_s)
         self._sample, self._loop_times_s = {}, []
         return sample
@@ -93,12 +95,14 @@ def _loop_time_s():
     return time.thread_time() - start_s
 
 
-def _stored(disk, week):
+def _stored(disk, bucket, week):
     """Bytes and files by topic or folder, and in total. Names that differ only in their numbers count together."""
     totals = Counter()
     for folder, folders, names in os.walk(disk):
         parts = [part for part in Path(folder).relative_to(disk).parts if not re.fullmatch(r"node-\d", part)]
         group = re.sub(r"[0-9a-f]{8,}|\d+", "N", "/".join(parts[:2])) or "."
+        if Path(folder).is_relative_to(bucket):
+            group = bucket.name
         size, file_count = 0, len(folders)
         for name in names:
             with suppress(FileNotFoundError):
@@ -115,4 +119,8 @@ def _stored(disk, week):
         for name in (group, "everything"):
             totals["disk", name] += size
             totals["files", name] += file_count
+    copied_bytes = bytes_in_bases(bucket, COMMAND_TOPIC)
+    totals["disk", f"{bucket.name}/{COMMAND_TOPIC}, per week"] = copied_bytes / week
+    for name in (bucket.name, "everything"):
+        totals["disk", name] -= copied_bytes
     return totals
