@@ -28,6 +28,7 @@ from typing import Final
 from confluent_kafka.admin import AdminClient
 
 from odradek.base.identifiers import TopicPartition
+from odradek.client.blocking import Admin
 from tests.support.odradek_node import free_port
 from tests.support.polling import Deadline, wait_until
 from tests.system.conformance.clients.librdkafka import Librdkafka
@@ -103,6 +104,11 @@ class ClusterNode(NodeProcess):
             else:
                 return
 
+    def wait_until_it_lists_all_brokers(self) -> None:
+        """librdkafka fails its requests to a broker that a later metadata response omits."""
+        with Admin(self.bootstrap) as admin:
+            wait_until(lambda: len(admin.describe_cluster().brokers) == len(NODE_IDS), timeout_s=WHOLE_SECONDS_MAX)
+
 
 class Scenario:
     """One cluster from its formatting to its end.
@@ -135,6 +141,8 @@ class Scenario:
             for node in self._nodes:
                 # A client that finds nobody waits for seconds before it looks again.
                 node.wait_until_ready()
+            for node in self._nodes:
+                node.wait_until_it_lists_all_brokers()
             Librdkafka(self._bootstrap).create_topic(TOPIC, partition_count=PARTITION_COUNT, replication_factor=3)
             self._wait_until_whole()
             with ExitStack() as clients:
