@@ -137,7 +137,7 @@ class Events:
             for index, value in enumerate(values):
                 producer.send("archive", value, timestamp_ms=first_ms + index * BACKFILL_SEGMENT_MS)
                 producer.flush()
-        deployment.wait_until(lambda: self._is_flushed(f"archive 0 {BACKFILL_SEGMENTS - 1}"), "the backfill's flush")
+        deployment.wait_until(lambda: self._is_flushed(partition, BACKFILL_SEGMENTS - 1), "the backfill's flush")
         assert [record.value for record in read_all(deployment, partition)] == values
         expected = {BACKFILL_SEGMENTS: (sum(range(BACKFILL_SEGMENTS)),)}
         deployment.wait_for_value(lambda: by_key(deployment.sql("SELECT count(*), sum(amount) FROM archive")), expected, "the backfill")
@@ -145,9 +145,11 @@ class Events:
         deployment.wait_until(lambda: len(list(deployment.disk.glob("data/**/archive-0/*.log*"))) == len(deployment.nodes), "retention")
         admin.delete_topics(["archive"]).all()
 
-    def _is_flushed(self, line):
+    def _is_flushed(self, partition, active_offset):
+        """The journal's retirement may have flushed the active segment too, which has one record."""
+        lines = {f"{partition.topic} {partition.partition} {offset}" for offset in (active_offset, active_offset + 1)}
         checkpoints = self._deployment.disk.glob("data/**/recovery-point-offset-checkpoint")
-        return sum(line in path.read_text().splitlines() for path in checkpoints) == len(self._deployment.nodes)
+        return sum(not lines.isdisjoint(path.read_text().splitlines()) for path in checkpoints) == len(self._deployment.nodes)
 
     def age_certificate(self):
         """Install a certificate whose renewal is due in three days. `check_certificates` sees the result in the next week."""
