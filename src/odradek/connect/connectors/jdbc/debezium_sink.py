@@ -22,7 +22,7 @@ from odradek.changes.placeholders import Placeholder
 from odradek.changes.reader import Change, ChangeReader
 from odradek.connect.connectors.jdbc.copies import Copies
 from odradek.connect.connectors.jdbc.foreign_keys import ForeignKeys
-from odradek.connect.connectors.jdbc.ledger import DIALECTS, Ledger
+from odradek.connect.connectors.jdbc.ledger import DEFAULT_PREFIX, DIALECTS, Ledger
 from odradek.connect.connectors.jdbc.rows import TRUNCATION, Row, written_type
 from odradek.connect.connectors.jdbc.settings import JdbcSinkSettings, lossy_setting, positions_setting, timeout_setting
 from odradek.connect.connectors.jdbc.sink import JdbcSink
@@ -90,7 +90,7 @@ class DebeziumSinkSettings(TlsSettings):
     ledger_table_prefix: str = setting(
         "Names two tables that the sink creates in the target's schema, to order changes across partitions and to report differences from "
         "the source. Empty disables both. They are not used with insert.mode=insert.",
-        default="odradek_copy",
+        default=DEFAULT_PREFIX,
     )
     positions_table: str = positions_setting()
     lossy_writes_enabled: bool = lossy_setting()

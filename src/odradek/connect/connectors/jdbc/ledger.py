@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from sqlalchemy import Connection, Table
 
 DIALECTS: Final = ("postgresql", "mysql", "mariadb", "sqlite")
+DEFAULT_PREFIX: Final = "odradek_copy"
 _KEYS_PER_QUERY_MAX: Final = 500
 _TARGETS_CACHED: Final = 10_000
 # The entries of the versions table that are not versions.
@@ -47,12 +48,16 @@ def _id_of(target: Target) -> int:
     return int(entry_of(ascii(tuple(target)).encode())[:15], 16)
 
 
+def ledger_tables(prefix: str) -> tuple[str, str]:
+    return f"{prefix}_rows", f"{prefix}_versions"
+
+
 @final
 class Ledger:
     """A deleted key has an empty tag."""
 
     def __init__(self, schema: str | None, prefix: str, connector: str) -> None:
-        self._rows, self._versions = (_table(schema, f"{prefix}_{name}") for name in ("rows", "versions"))
+        self._rows, self._versions = (_table(schema, name) for name in ledger_tables(prefix))
         self._connector = connector
         self.table_names = self._rows.name, self._versions.name
 

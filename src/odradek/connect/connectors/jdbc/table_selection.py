@@ -8,12 +8,13 @@ from typing import Final, NamedTuple, final
 
 from odradek.base.errors import SettingError
 from odradek.base.java.regex import UNICODE_WORDS, compile_pattern
+from odradek.connect.connectors.jdbc.ledger import DEFAULT_PREFIX, ledger_tables
 from odradek.connect.connectors.jdbc.settings import POSITIONS_TABLE, JdbcSourceSettings
 from odradek.connect.core.copy_settings import STATE_TABLE
 from odradek.connect.plugin.errors import ConnectError
 
-# The default names. The last two are the ledger of `debezium-jdbc-sink`.
-_SINK_TABLES: Final = frozenset({POSITIONS_TABLE, STATE_TABLE, "odradek_copy_rows", "odradek_copy_versions"})
+# The default names.
+_SINK_TABLES: Final = frozenset({POSITIONS_TABLE, STATE_TABLE, *ledger_tables(DEFAULT_PREFIX)})
 
 
 class TableName(NamedTuple):
