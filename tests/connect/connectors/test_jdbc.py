@@ -417,8 +417,8 @@ def test_query_is_read_like_a_table(url: str) -> None:
     }  # fmt: skip
     found = try_source(JdbcSource, config, count=2).records
     assert [(one.topic, one.value, one.source_offset) for one in found] == [
-        ("topic", {"n": 1, "name": "a:b"}, {"incrementing": 1}),
-        ("topic", {"n": 2, "name": None}, {"incrementing": 2}),
+        ("topic", {"n": 1, "name": "a:b"}, {"incrementing": 1, "row_count": 1}),
+        ("topic", {"n": 2, "name": None}, {"incrementing": 2, "row_count": 2}),
     ]
 
 

@@ -13,7 +13,7 @@ from odradek.connect.connectors.jdbc.new_rows import Position
 from odradek.connect.connectors.jdbc.source import JdbcSource
 from odradek.connect.core.upgrades import with_former_defaults
 from odradek.connect.databases.database import Database
-from odradek.connect.plugin.errors import ConnectError
+from odradek.connect.plugin.errors import ConnectError, PositionLost
 from odradek.connect.plugin.harness import SourceRun, try_source
 from odradek.connect.plugin.settings import settings_from
 from tests.support.database_server import DatabaseServer, missing_reason
@@ -175,3 +175,94 @@ def test_a_zone_that_is_utc_only_in_winter_needs_a_time_zone_all_year(server, ap
     if not app.is_mysql:
         with pytest.raises(ConnectError, match="time zone is Europe/London"):
             try_source(JdbcSource, config_of(f"{server.jdbc_url}&{zone.format('Europe/London')}") | config, count=1)
+
+
+def validation_problem(config):
+    return "".join(asyncio.run(JdbcSource.validate(settings_from(JdbcSource.settings_class, config))).values())
+
+
+@pytest.mark.parametrize(
+    ("statements", "problem"),
+    [
+        (["ALTER SEQUENCE orders_id_seq CACHE 10"], "ALTER SEQUENCE orders_id_seq CACHE 1"),
+        (["ALTER SEQUENCE orders_id_seq OWNED BY NONE CACHE 10"], "ALTER SEQUENCE orders_id_seq CACHE 1"),
+        (["ALTER SEQUENCE orders_id_seq INCREMENT BY 50"], "orders_id_seq has the increment 50"),
+        (["ALTER TABLE orders ALTER id DROP DEFAULT", "CREATE SEQUENCE orders_seq INCREMENT BY 50"], "orders_seq has the increment 50"),
+    ],
+)
+@pytest.mark.parametrize("server", ["postgresql"], indirect=True)
+def test_ids_that_are_reserved_in_blocks_fail_validation(server, app, statements, problem):
+    execute(app, *statements)
+    try:
+        assert problem in validation_problem(config_of(server.jdbc_url))
+        assert validation_problem(config_of(server.jdbc_url, "timestamp+incrementing")) == ""
+    finally:
+        execute(app, "DROP TABLE orders", "DROP SEQUENCE IF EXISTS orders_seq, orders_id_seq")
+
+
+@pytest.mark.parametrize("server", ["postgresql"], indirect=True)
+def test_a_logical_replica_fails_validation(server, app):
+    publisher = f"host=127.0.0.1 port={server.port} user={server.user} dbname={app.engine.url.database}"
+    execute(app, "CREATE PUBLICATION own FOR TABLE orders")
+    execute(
+        app, f"CREATE SUBSCRIPTION own CONNECTION '{publisher}' PUBLICATION own WITH (create_slot=false, enabled=false, slot_name=NONE)"
+    )
+    try:
+        assert "logical replication fills the table public.orders" in validation_problem(config_of(server.jdbc_url, "timestamp"))
+    finally:
+        execute(app, "DROP SUBSCRIPTION own", "DROP PUBLICATION own")
+
+
+def insert_at(number, name):
+    return f"INSERT INTO orders VALUES ({number}, '{name}', '2020-01-01 00:00:{number // 10:02}')"
+
+
+@pytest.mark.parametrize("mode", ["incrementing", "timestamp", "timestamp+incrementing"])
+def test_a_row_that_appears_before_the_offset_is_delivered_once(server, app, mode, monkeypatch):
+    """A delete does not hide it, and it can share its timestamp with a delivered row."""
+    monkeypatch.setattr(jdbc_source, "RECHECK_SHARE", 1.0)
+
+    def steps():
+        execute(app, insert_at(10, "deleted"), insert_at(20, "second"), insert_at(50, "third"))
+        yield lambda names, notice: "third" in names
+        execute(app, "DELETE FROM orders WHERE id = 10", insert_at(21, "late"))
+        yield lambda names, notice: "late" in names
+        execute(app, insert_at(60, "last"))
+        yield lambda names, notice: "last" in names
+
+    assert follow(config_of(server.jdbc_url, mode), steps()) == ["deleted", "second", "third", "late", "last"]
+
+
+@pytest.mark.parametrize("mode", ["incrementing", "timestamp", "timestamp+incrementing"])
+def test_a_row_that_appears_before_a_stored_offset_fails_the_task_until_the_remedy(server, app, mode):
+    config = config_of(server.jdbc_url, mode)
+    execute(app, insert_at(10, "first"), insert_at(11, "second"), insert_at(50, "third"))
+    last = try_source(JdbcSource, config, count=3).records[-1]
+
+    def resume(config, offset):
+        run = try_source(JdbcSource, config, count=1, offsets=[(last.source_partition, offset)])
+        return [record.value["name"] for record in run.records]
+
+    execute(app, insert_at(60, "last"))
+    assert resume(config, last.source_offset) == ["last"]
+    execute(app, insert_at(20, "late"))
+    with pytest.raises(PositionLost, match=r"missed 1 or more rows of the table \w+\.orders.*remove row_count"):
+        resume(config, last.source_offset)
+    assert resume(config, {name: value for name, value in last.source_offset.items() if name != "row_count"}) == ["last"]
+    assert resume(with_former_defaults(JdbcSource, config, 1), last.source_offset) == ["last"]
+
+
+def test_a_row_before_the_remembered_ones_fails_the_task(server, app, monkeypatch):
+    for name, value in {"RECHECK_SHARE": 1.0, "TASK_RECENT_ROWS_MIN": 2, "TABLE_RECENT_ROWS_MIN": 2}.items():
+        monkeypatch.setattr(jdbc_source, name, value)
+
+    def steps():
+        execute(app, *(insert_at(number, "early") for number in range(10, 20)))
+        yield lambda names, notice: len(names) == 10
+        execute(app, insert_at(20, "next"))
+        yield lambda names, notice: "next" in names
+        execute(app, insert_at(5, "late"))
+        yield lambda names, notice: False
+
+    with pytest.raises(PositionLost, match="missed 1 or more rows"):
+        follow(config_of(server.jdbc_url), steps())

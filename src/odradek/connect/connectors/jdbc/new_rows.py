@@ -6,12 +6,13 @@ them, so a restart repeats rows rather than losing them.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any, Final, final
 
+from odradek.connect.connectors.jdbc.selections import Selection
 from odradek.connect.connectors.jdbc.values import ColumnValues
 from odradek.connect.data.logical_types import milliseconds_of, timestamp_of
 from odradek.connect.databases.library import sqlalchemy
@@ -31,6 +32,10 @@ class Position:
 
     incrementing: int | None = None
     timestamp: datetime | None = None
+
+    def __lt__(self, other: Position) -> bool:
+        """For the positions of the rows of one table."""
+        return (self.timestamp, self.incrementing) < (other.timestamp, other.incrementing)
 
     @classmethod
     def read(cls, stored: Mapping[str, Any]) -> Position:
@@ -63,12 +68,11 @@ def database_time(connection: Connection, zone: tzinfo) -> datetime:
 
 @final
 class NewRows:
-    """Queries the new rows of the table or query that `everything` selects."""
+    """Queries the new rows of the table or query of a selection."""
 
     def __init__(
         self,
-        everything: Any,
-        decode: Callable[[Sequence[Any]], dict[str, Any]],
+        selection: Selection,
         number: Any,
         moments: Sequence[Any],
         values: ColumnValues,
@@ -78,8 +82,9 @@ class NewRows:
         is_sqlite: bool,
     ) -> None:
         """`number` is the incrementing column and `moments` are the timestamp columns, if the mode uses them."""
-        self._everything = everything
-        self._decode = decode
+        self._selection = selection
+        everything = self._everything = selection.everything
+        self._position_selection = selection.only({column.name for column in (number, *moments) if column is not None})
         self._is_sqlite = is_sqlite
         self._number = number
         self._moments = moments
@@ -128,6 +133,30 @@ class NewRows:
                 return batch[:index], False
             previous = number
         return batch, has_more
+
+    def count(self, connection: Connection, start: Position, end: Position) -> int:
+        """The number of rows after `start`, up to and including `end`."""
+        if start == end:
+            return 0
+        statement = self._between(start, end).with_only_columns(sqlalchemy.func.count(), maintain_column_froms=True)
+        return int(connection.scalar(statement))
+
+    def positions(self, connection: Connection, start: Position, end: Position, count_max: int) -> list[Position]:
+        """The position of each row after `start`, up to and including `end`, in any order."""
+        if start == end:
+            return []
+        columns = list(self._position_selection.everything.selected_columns)
+        if self._moments and self._is_sqlite:
+            columns.append(self._moment)
+        found = connection.execute(self._between(start, end).with_only_columns(*columns).limit(count_max))
+        return [self._position_of(self._position_selection.decode(raw), raw, connection.dialect.name) for raw in found]
+
+    def at(self, connection: Connection, position: Position) -> list[Row]:
+        return [row for row, _ in self._fetched(connection, self._everything.where(self._is_at(position)))]
+
+    def _between(self, start: Position, end: Position) -> Any:
+        has_position = (column.is_not(None) for column in self._order())
+        return self._everything.where(*has_position, self._is_after(start), sqlalchemy.not_(self._is_after(end)))
 
     def _readable(self, connection: Connection) -> Any:
         statement = self._everything
@@ -203,10 +232,13 @@ class NewRows:
         """The rows, each with its own position."""
         found: list[tuple[Row, Position]] = []
         for raw in connection.execute(statement):
-            row = self._decode(raw)
-            number = None if self._number is None else self._number_of(row, connection.dialect.name)
-            found.append((row, Position(number, self._moment_of(row, raw) if self._moments else None)))
+            row = self._selection.decode(raw)
+            found.append((row, self._position_of(row, raw, connection.dialect.name)))
         return found
+
+    def _position_of(self, row: Row, raw: Sequence[Any], dialect: str) -> Position:
+        number = None if self._number is None else self._number_of(row, dialect)
+        return Position(number, self._moment_of(row, raw) if self._moments else None)
 
     def _number_of(self, row: Row, dialect: str) -> int:
         found = row[self._number.name]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 import secrets
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, final
 
 from odradek.connect.connectors.jdbc.late_commits import Listing
@@ -31,9 +31,17 @@ _POSTGRES_RUNNING: Final = """
         AND (mode = 'RowExclusiveLock' OR locktype = 'virtualxid' AND :includes_readers)
     ORDER BY pid"""
 _POSTGRES_PREPARED: Final = "SELECT transaction::text, gid FROM pg_prepared_xacts WHERE database = current_database() ORDER BY prepared"
-_POSTGRES_CACHED_SEQUENCE: Final = """
-    SELECT seqrelid::regclass::text FROM pg_sequence
-    WHERE seqrelid = to_regclass(pg_get_serial_sequence(:table, :column)) AND seqcache > 1"""
+# The sequences that a column owns or has in its default. Hibernate fills any other column from TABLE_seq, in blocks of its increment.
+_POSTGRES_BLOCK_SEQUENCES: Final = """
+    SELECT seqrelid::regclass::text, seqcache, seqincrement
+    FROM pg_attribute LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum), pg_sequence
+    WHERE attrelid = to_regclass(:table) AND attname = :column AND (seqcache > 1 OR seqincrement > 1) AND (
+        seqrelid = to_regclass(pg_get_serial_sequence(:table, :column))
+        OR seqrelid IN (SELECT refobjid FROM pg_depend WHERE classid = 'pg_attrdef'::regclass AND objid = pg_attrdef.oid)
+        OR seqrelid = to_regclass(:hibernate_sequence) AND NOT atthasdef AND attidentity = '')"""
+_POSTGRES_SUBSCRIBED: Final = """
+    SELECT count(*) FROM pg_subscription_rel
+    WHERE srrelid = to_regclass(:table) OR srrelid IN (SELECT relid FROM pg_partition_tree(to_regclass(:table)))"""
 # A statement gets its time and its AUTO_INCREMENT values before InnoDB knows it.
 _MYSQL_STATEMENTS: Final = """
     SELECT id, user, CRC32(info) FROM information_schema.processlist
@@ -67,15 +75,28 @@ class OpenTransactions:
             return f"the open transactions cannot be listed: {reason_of(error)}. Correct that, {_ALTERNATIVE}"
         return None if is_replica in (0, "OFF") else _REPLICA
 
-    def column_problem(self, connection: Connection, table: TableName, column: str) -> str | None:
-        """Why a later transaction can get a lower value of an incrementing column, and the remedy."""
+    def tables_problem(self, connection: Connection, incrementing_columns: Mapping[TableName, str | None]) -> str | None:
+        """Why a later transaction can give a row an earlier position, and the remedy. A table with a timestamp has no column here."""
         if self._is_mysql:
             return None
-        names = {"table": ".".join(quoted(part) for part in table if part), "column": column}
-        sequence = connection.scalar(sqlalchemy.text(_POSTGRES_CACHED_SEQUENCE), names)
-        if sequence is None:
+        problems = (self._table_problem(connection, table, column) for table, column in incrementing_columns.items())
+        return next(filter(None, problems), None)
+
+    def _table_problem(self, connection: Connection, table: TableName, incrementing_column: str | None) -> str | None:
+        if connection.scalar(sqlalchemy.text(_POSTGRES_SUBSCRIBED), {"table": _quoted(table)}):
+            return f"logical replication fills the table {table}. Connect to its publisher, use postgres-changes, {_ALTERNATIVE}"
+        if incrementing_column is None:
             return None
-        return f"each session caches values of the sequence {sequence}. Run `ALTER SEQUENCE {sequence} CACHE 1`, {_ALTERNATIVE}"
+        hibernate_sequence = _quoted(table._replace(name=f"{table.name}_seq"))
+        names = {"table": _quoted(table), "column": incrementing_column, "hibernate_sequence": hibernate_sequence}
+        for sequence, cache, increment in _rows(connection, _POSTGRES_BLOCK_SEQUENCES, **names):
+            if cache > 1:
+                return f"each session caches values of the sequence {sequence}. Run `ALTER SEQUENCE {sequence} CACHE 1`, {_ALTERNATIVE}"
+            return (
+                f"the sequence {sequence} has the increment {increment}, with which an application such as Hibernate reserves ids in "
+                f"blocks. Use mode=timestamp+incrementing or postgres-changes, {_ALTERNATIVE}"
+            )
+        return None
 
     def latest(self, connection: Connection) -> Listing | None:
         """List them again if that is due. The connection's next statement gets a later snapshot."""
@@ -120,6 +141,10 @@ class OpenTransactions:
             elif changed_rows:
                 writers[str(key)] = f"a prepared transaction, open since {started}. `XA RECOVER` lists it"
         return Listing(started_s, statements, writers) if is_current else None
+
+
+def _quoted(table: TableName) -> str:
+    return ".".join(quoted(part) for part in table if part)
 
 
 def _rows(connection: Connection, query: str, **parameters: object) -> Sequence[Any]:

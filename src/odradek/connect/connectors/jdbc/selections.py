@@ -6,7 +6,7 @@ come from the driver, without SQLAlchemy's conversions, which pass numbers throu
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
@@ -68,6 +68,12 @@ class Selection:
         if len(found) != 1:
             raise ConnectError(f"{self.label} has no column {name}; it has {', '.join(names)}")
         return self.source.c[found[0]]
+
+    def only(self, names: Collection[str]) -> Selection:
+        """The same rows with only these columns."""
+        indexes = [index for index, column in enumerate(self.columns) if column.name in names]
+        statement = self.everything.with_only_columns(*(self.everything.selected_columns[index] for index in indexes))
+        return Selection(self.label, self.shape, [self.columns[index] for index in indexes], self.source, statement)
 
     def decode(self, row: Sequence[Any]) -> dict[str, Any]:
         """A row of `everything` as Connect values. Raises ConnectError if a value does not fit its schema."""

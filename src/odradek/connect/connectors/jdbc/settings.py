@@ -100,13 +100,14 @@ class JdbcSourceSettings(DatabaseSettings, ExactSourceSettings):
     timestamp_columns_mapping: tuple[str, ...] = setting("The timestamp columns of each table, as `regex:[column|column]`.", default=())
     timestamp_initial: int | None = setting("The time to start from, in milliseconds since 1970; -1 is now.", default=None, importance=LOW)
     timestamp_delay_interval_ms: int = setting(
-        "The minimum age of a row. It must cover how long before its transaction an application can take a row's timestamp.",
+        "The minimum age of a row. It should cover how long before its transaction an application can take a row's timestamp.",
         default=1_000,
         importance=HIGH,
     )
     open_transactions: str = setting(
         "Whether to wait for the transactions that can still commit earlier rows, which ignore can miss. "
-        "wait needs a primary server, and in MySQL the PROCESS privilege. Without those, wait_if_possible only warns.",
+        "wait needs a primary server, and in MySQL the PROCESS privilege. It also checks for rows that appear before the offset. "
+        "wait_if_possible does not check, and only warns if it cannot wait.",
         default="wait", one_of=("wait", "wait_if_possible", "ignore"),
     )  # fmt: skip
     timestamp_granularity: str = setting(
@@ -137,6 +138,10 @@ class JdbcSourceSettings(DatabaseSettings, ExactSourceSettings):
         "best_fit_eager_double also rounds longer ones.",
         default="none", one_of=("none", "precision_only", "best_fit", "best_fit_eager_double"), importance=LOW,
     )  # fmt: skip
+
+    @property
+    def forbids_missed_rows(self) -> bool:
+        return self.mode.lower() != "bulk" and self.open_transactions.lower() == "wait"
 
     @property
     def query_text(self) -> str:

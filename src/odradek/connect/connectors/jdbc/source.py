@@ -1,6 +1,7 @@
 """Reads the rows of tables or of a query into topics, with the configuration of `io.confluent.connect.jdbc.JdbcSourceConnector`.
 
-Polling cannot see deleted rows. See `late_commits` for a row that is committed after one with a later timestamp or number.
+Polling cannot see deleted rows. See `late_commits` for a row that is committed after one with a later timestamp or number, and
+`passed_rows` for a row that appears before the offset nevertheless.
 """
 
 from __future__ import annotations
@@ -8,12 +9,12 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Generator, Mapping, Sequence
+from collections.abc import Callable, Generator, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, ClassVar, Final, final
+from typing import TYPE_CHECKING, Any, ClassVar, Final, TypeVar, final
 
 from odradek.base.errors import OdradekError, SettingError
 from odradek.connect.connectors.jdbc.column_schemas import granular_schema, granular_value
@@ -21,6 +22,8 @@ from odradek.connect.connectors.jdbc.connection_checks import connection_problem
 from odradek.connect.connectors.jdbc.late_commits import Horizon
 from odradek.connect.connectors.jdbc.new_rows import NewRows, Position, Row, database_time
 from odradek.connect.connectors.jdbc.open_transactions import OpenTransactions
+from odradek.connect.connectors.jdbc.passed_rows import ROW_COUNT, PassedRows
+from odradek.connect.connectors.jdbc.rechecks import Recheck, recheck
 from odradek.connect.connectors.jdbc.selections import Selection, Selections
 from odradek.connect.connectors.jdbc.server_zone import zone_problem
 from odradek.connect.connectors.jdbc.settings import SOURCE_IGNORED, SOURCE_UNSUPPORTED, JdbcSourceSettings
@@ -32,7 +35,7 @@ from odradek.connect.data.schema import Schema, struct_of
 from odradek.connect.databases.database import Database, is_passing
 from odradek.connect.databases.library import sqlalchemy
 from odradek.connect.plugin.compatibility import Unsupported
-from odradek.connect.plugin.connector import SourceConnector
+from odradek.connect.plugin.connector import SourceConnector, SourceOffset, SourcePartition
 from odradek.connect.plugin.errors import ConnectError
 
 if TYPE_CHECKING:
@@ -48,12 +51,18 @@ QUERY_PARTITION: Final = {"query": "query"}
 # A task must notice soon that it has to stop.
 PAUSE_S_MAX: Final = 0.5
 # A table checks this often whether the open transactions have ended. After BRIEF_WAIT_S, it checks once per poll and names one.
-RECHECK_S: Final = 0.05
+WAIT_CHECK_S: Final = 0.05
 BRIEF_WAIT_S: Final = 2.0
 VALIDATION_TIMEOUT_MS: Final = 10_000
+# The share of its time that a task spends on checking the rows before its offsets.
+RECHECK_SHARE: Final = 0.01
+# How many recent rows a task remembers at least: of all its tables together, and of each.
+TASK_RECENT_ROWS_MIN: Final = 10_000
+TABLE_RECENT_ROWS_MIN: Final = 1_000
 _LATE_ROWS: Final = "The source can miss rows that commit late, because"
 _UNLISTED: Final = "InnoDB to refresh information_schema.innodb_trx. Other sessions must leave that table unread for 0.1 seconds at times"
 
+T = TypeVar("T")
 Batch = list[tuple[Row, Position]]
 
 
@@ -68,6 +77,11 @@ class _Target:
     new_rows: NewRows | None
     position: Position = field(default_factory=Position)
     horizon: Horizon | None = None
+    # None if the source may miss rows.
+    passed: PassedRows | None = None
+    # The row count in the last offset.
+    stored_count: int | None = None
+    recheck_due_s: float = 0.0
     # Why its new rows are not read yet.
     notice: str | None = None
     due_s: float = 0.0
@@ -75,6 +89,14 @@ class _Target:
     # In bulk mode, the remaining batches of the current pass.
     rest: Generator[Batch] | None = None
     structs: dict[tuple[tuple[str, Schema], ...], Schema] = field(default_factory=dict)
+
+    def offset(self, row_count: int | None) -> SourceOffset:
+        return self.position.as_json() if row_count is None else self.position.as_json() | {ROW_COUNT: row_count}
+
+    def next_offset(self) -> SourceOffset:
+        """The current offset, which the caller must pass to the worker."""
+        self.stored_count = None if self.passed is None else self.passed.count
+        return self.offset(self.stored_count)
 
 
 @final
@@ -115,8 +137,8 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
             problems["mode"] = (
                 "mode=bulk repeats every row at each poll, which exactly.once.support=required forbids: use incrementing, timestamp or both"
             )
-        if not problems and (problem := await _server_problem(settings)):
-            problems["open.transactions"] = f"{_LATE_ROWS} {problem}"
+        if not problems and settings.forbids_missed_rows and (problem := await _database_problem(settings)):
+            problems["open.transactions"] = problem
         return problems
 
     @classmethod
@@ -152,12 +174,19 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
             initial = await self._database.call(self._initial_timestamp, settings.database_timeout_ms)
         except (sqlalchemy.exc.SQLAlchemyError, OSError) as error:
             raise self._database.as_connect_error(error) from error
+        self._start = Position(None, initial)
         for target in self._targets:
-            target.position = Position(None, initial)
-            for partition in (target.partition, *_confluent_partitions(target.table)):
-                if (stored := await self.context.offset(partition)) is not None:
-                    target.position = Position.read(stored)
-                    break
+            await self._resume(target)
+
+    async def _resume(self, target: _Target) -> None:
+        target.position, target.stored_count = self._start, 0
+        for partition in (target.partition, *_confluent_partitions(target.table)):
+            if (stored := await self.context.offset(partition)) is not None:
+                target.position, target.stored_count = Position.read(stored), stored.get(ROW_COUNT)
+                break
+        if self.settings.forbids_missed_rows:
+            recent_count_min = max(TASK_RECENT_ROWS_MIN // len(self._targets), TABLE_RECENT_ROWS_MIN)
+            target.passed = PassedRows(target.position, target.stored_count, recent_count_min=recent_count_min)
 
     async def close(self) -> None:
         """Close the connections."""
@@ -177,18 +206,72 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
         if wait_s > 0:
             await asyncio.sleep(min(wait_s, PAUSE_S_MAX))
             return []
-        try:
-            read = self._read_all if target.new_rows is None else self._read_new
-            found, has_more = await self._database.call(lambda: read(target), self.settings.database_timeout_ms)
-        except (sqlalchemy.exc.SQLAlchemyError, OSError) as error:
-            raise self._database.as_connect_error(error) from error
+        if late_records := await self._late_records(target):
+            return late_records
+        found, has_more = await self._call(self._read_all if target.new_rows is None else self._read_new, target)
         self.notice = next((other.notice for other in self._targets if other.notice), self._warning)
         if not has_more:
             is_brief_wait = target.horizon is not None and target.notice is None
-            target.due_s = time.monotonic() + (RECHECK_S if is_brief_wait else self.settings.poll_interval_ms / 1_000)
-        if found:
-            target.position = found[-1][1]
-        return [self._record(target, row, position) for row, position in found]
+            target.due_s = time.monotonic() + (WAIT_CHECK_S if is_brief_wait else self.settings.poll_interval_ms / 1_000)
+        return self._new_records(target, found)
+
+    def idle_offsets(self) -> Sequence[tuple[SourcePartition, SourceOffset]]:
+        """The offsets whose row counts a check has changed."""
+        changed = [target for target in self._targets if target.passed is not None and target.passed.count != target.stored_count]
+        return [(target.partition, target.next_offset()) for target in changed]
+
+    async def _call(self, read: Callable[[_Target], T], target: _Target) -> T:
+        try:
+            return await self._database.call(partial(read, target), self.settings.database_timeout_ms)
+        except (sqlalchemy.exc.SQLAlchemyError, OSError) as error:
+            raise self._database.as_connect_error(error) from error
+
+    def _new_records(self, target: _Target, batch: Batch) -> list[ConnectRecord]:
+        """The offset advances with the last row of each position."""
+        records = []
+        rows: list[Row] = []
+        offset = target.offset(target.stored_count)
+        for row, position in batch:
+            rows.append(row)
+            if position != target.position:
+                if target.passed is not None:
+                    target.passed.add(rows, position)
+                target.position, rows = position, []
+                offset = target.next_offset()
+            records.append(self._record(target, row, offset))
+        return records
+
+    async def _late_records(self, target: _Target) -> list[ConnectRecord]:
+        """The rows that have appeared before the offset, if a check is due. Raises PositionLost."""
+        started_s = time.monotonic()
+        if target.passed is None or started_s < target.recheck_due_s:
+            return []
+        try:
+            found = await self._call(self._recheck, target)
+        finally:
+            duration_s = time.monotonic() - started_s
+            target.recheck_due_s = started_s + duration_s * len(self._targets) / RECHECK_SHARE
+        if found is None:
+            return []
+        # The row count advances with the last record, so that a restart before it finds the others missing.
+        earlier_offset = target.offset(target.stored_count)
+        target.passed.older_count = found.older_count
+        rows = target.passed.replace(found.changed)
+        if not rows:
+            return []
+        return [*(self._record(target, row, earlier_offset) for row in rows[:-1]), self._record(target, rows[-1], target.next_offset())]
+
+    def _recheck(self, target: _Target) -> Recheck | None:
+        """None if the columns have changed."""
+        assert target.new_rows is not None, "only bulk mode has none"
+        assert target.passed is not None, "the caller has checked that"
+        with self._database.engine.connect() as connection:
+            try:
+                found = recheck(connection, target.new_rows, target.passed, self._start, target.position, target.selection.label)
+            except (sqlalchemy.exc.SQLAlchemyError, ConnectError) as error:
+                self._refresh_after(error, connection, target)
+                return None
+            return None if any(found.changed.values()) and self._refresh(connection, target) else found
 
     def _check_transactions(self) -> None:
         """Raises ConnectError if the source cannot wait for late commits or lacks a time zone, unless its settings allow that."""
@@ -198,10 +281,9 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
             problem = self._transactions.problem(connection)
             if problem is not None:
                 self._transactions = None
-            for target in self._targets:
-                column = None if target.new_rows is None else target.new_rows.incrementing_column
-                if self._transactions is not None and target.table is not None and column is not None:
-                    problem = problem or self._transactions.column_problem(connection, target.table, column)
+            else:
+                columns = {one.table: one.new_rows.incrementing_column for one in self._targets if one.table and one.new_rows}
+                problem = self._transactions.tables_problem(connection, columns)
             problem = self._zone_problem(connection) if problem is None else f"{_LATE_ROWS} {problem}"
         if problem is not None and self.settings.open_transactions.lower() == "wait":
             raise ConnectError(problem)
@@ -247,15 +329,15 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
             return selection, None
         number = None
         if "incrementing" in mode:
-            number = selection.column(self._tables.incrementing_column(table) or _integer_key(connection, table, selection))
-        everything = selection.everything
+            number = _incrementing_column(connection, self._tables, table, selection)
+        positioned = selection
         timestamps = [selection.column(name) for name in self._tables.timestamp_columns(table)] if "timestamp" in mode else []
         if timestamps and self._database.is_mysql:
             # Like null, a zero date has no position.
-            everything = everything.where(sqlalchemy.func.year(sqlalchemy.func.coalesce(*timestamps)).is_distinct_from(0))
+            has_date = sqlalchemy.func.year(sqlalchemy.func.coalesce(*timestamps)).is_distinct_from(0)
+            positioned = replace(selection, everything=selection.everything.where(has_date))
         return selection, NewRows(
-            everything,
-            selection.decode,
+            positioned,
             number,
             timestamps,
             self._values,
@@ -271,6 +353,12 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
         target.selection, target.new_rows = self._describe(connection, target.table)
         return True
 
+    def _refresh_after(self, error: Exception, connection: Connection, target: _Target) -> None:
+        """Raises the error of a query, unless a change of the columns explains it."""
+        connection.rollback()
+        if is_passing(error) or not self._refresh(connection, target):
+            raise error
+
     def _read_new(self, target: _Target) -> tuple[Batch, bool]:
         assert target.new_rows is not None, "only bulk mode has none"
         with self._database.engine.connect() as connection:
@@ -284,9 +372,7 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
                             extra={"topic": target.topic, "help": "fill the column, or list a second one in timestamp.column.name"},
                         )
             except (sqlalchemy.exc.SQLAlchemyError, ConnectError) as error:
-                connection.rollback()
-                if is_passing(error) or not self._refresh(connection, target):
-                    raise
+                self._refresh_after(error, connection, target)
                 return [], True
             # Checking after the read leaves no window in which a row could be published without a new column.
             if batch and self._refresh(connection, target):
@@ -329,7 +415,7 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
             for rows in result.partitions(self.settings.batch_max_rows):
                 yield [(target.selection.decode(row), Position()) for row in rows]
 
-    def _record(self, target: _Target, row: Row, position: Position) -> ConnectRecord:
+    def _record(self, target: _Target, row: Row, offset: SourceOffset) -> ConnectRecord:
         schemas, value = target.selection.schemas(row), dict(row)
         if (granularity := self.settings.timestamp_granularity.lower()) != "connect_logical":
             for name in [name for name, schema in schemas.items() if schema.name == TIMESTAMP_NAME]:
@@ -342,7 +428,7 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
         if shape not in target.structs:
             target.structs[shape] = struct_of(schemas, name=None if target.table is None else target.table.name.rpartition(".")[2])
         return ConnectRecord(
-            target.topic, value, value_schema=target.structs[shape], source_partition=target.partition, source_offset=position.as_json()
+            target.topic, value, value_schema=target.structs[shape], source_partition=target.partition, source_offset=offset
         )
 
 
@@ -360,20 +446,36 @@ def _open_transactions(settings: JdbcSourceSettings, database: Database) -> Open
     return OpenTransactions(is_mysql=database.is_mysql, has_timestamps="timestamp" in mode)
 
 
-async def _server_problem(settings: JdbcSourceSettings) -> str | None:
-    """Why the source could not wait for late commits. Its task reports a database that is unreachable."""
-    if settings.open_transactions.lower() != "wait":
-        return None
+async def _database_problem(settings: JdbcSourceSettings) -> str | None:
+    """Why the source could miss late commits. Its task reports a database that is unreachable, and a table that is missing."""
 
     def check(transactions: OpenTransactions) -> str | None:
         with closing(database), database.engine.connect() as connection:
-            return transactions.problem(connection)
+            problem = transactions.problem(connection)
+            if problem is None and not (database.is_mysql or settings.query_text):
+                problem = transactions.tables_problem(connection, _incrementing_columns(connection, database, settings))
+        return problem and f"{_LATE_ROWS} {problem}"
 
     with suppress(OdradekError, sqlalchemy.exc.SQLAlchemyError, OSError):
         database = _database_of(replace(settings, database_timeout_ms=VALIDATION_TIMEOUT_MS))
         if (transactions := _open_transactions(settings, database)) is not None:
             return await database.call(partial(check, transactions), VALIDATION_TIMEOUT_MS)
     return None
+
+
+def _incrementing_columns(connection: Connection, database: Database, settings: JdbcSourceSettings) -> dict[TableName, str | None]:
+    """The selected tables, each with the column that alone determines a row's position."""
+    table_selection, tables = _list_tables(database, settings)
+    if settings.mode.lower() != "incrementing":
+        return dict.fromkeys(tables)
+    selections = Selections(database, ColumnValues(zone_named(settings.db_timezone)), "", settings.numeric_mapping.lower())
+    return {
+        table: _incrementing_column(connection, table_selection, table, selections.describe(connection, table)).name for table in tables
+    }
+
+
+def _incrementing_column(connection: Connection, tables: TableSelection, table: TableName | None, selection: Selection) -> Any:
+    return selection.column(tables.incrementing_column(table) or _integer_key(connection, table, selection))
 
 
 def _confluent_partitions(table: TableName | None) -> list[Mapping[str, str]]:
