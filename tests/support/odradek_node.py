@@ -7,6 +7,7 @@ beside the data, whose end is in the message of a start that failed. `launch` do
 A node that is to come back under clients that are still there gets a `port` of its own (`free_port`).
 """
 
+import atexit
 import itertools
 import os
 import random
@@ -15,6 +16,7 @@ import socket
 import subprocess
 import sys
 import threading
+from collections import deque
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
@@ -32,6 +34,10 @@ _WORKER: Final = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("
 _LAST_SHARE: Final = 160
 _OWN_PORTS: Final = _LASTING_PORTS[_WORKER:-_LAST_SHARE:_WORKERS_COUNT] if _WORKERS_COUNT else _LASTING_PORTS[-_LAST_SHARE:]
 _next_ports: Final = itertools.cycle(random.SystemRandom().sample(_OWN_PORTS, len(_OWN_PORTS)))
+# Separate test runs on one machine share ports, and a port is unused until its server starts and while it restarts. So a process claims its
+# latest ports by binding the next number in UDP, which no server uses.
+_CLAIMS_MAX: Final = 20
+_claims: Final[deque[socket.socket]] = deque()
 
 _ADDRESS: Final = re.compile(r"\b(127\.0\.0\.1|localhost):(\d+)\b")
 
@@ -149,6 +155,24 @@ class OdradekNode:
         ready.set()
 
 
+def _claim(port: int) -> None:
+    claim = socket.socket(type=socket.SOCK_DGRAM)
+    try:
+        claim.bind(("127.0.0.1", port + 1))
+    except OSError:
+        claim.close()
+        raise
+    _claims.append(claim)
+    if len(_claims) > _CLAIMS_MAX:
+        _claims.popleft().close()
+
+
+@atexit.register
+def _release_claims() -> None:
+    while _claims:
+        _claims.pop().close()
+
+
 def free_port() -> int:
     """A free port whose controller port is free too. It is returned again only after all other ports of this test worker."""
     for port in itertools.islice(_next_ports, len(_OWN_PORTS)):
@@ -156,6 +180,7 @@ def free_port() -> int:
             try:
                 probe.bind(("127.0.0.1", port))
                 controller_probe.bind(("127.0.0.1", port + 1000))
+                _claim(port)
             except OSError:
                 continue
             return port
