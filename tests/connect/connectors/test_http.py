@@ -13,6 +13,7 @@ from odradek.base.errors import OdradekError
 from odradek.connect.connectors.http_server import ServerUnreachable
 from odradek.connect.connectors.http_sink import HttpSink, HttpSinkSettings
 from odradek.connect.connectors.http_source import HttpSource, HttpSourceSettings, pointed_at
+from odradek.connect.core.upgrades import with_former_defaults
 from odradek.connect.plugin.harness import SourceRun, try_sink, try_source
 from odradek.connect.plugin.settings import settings_from
 from tests.connect.scripted_http import Answer, Asked, ScriptedServer
@@ -98,6 +99,17 @@ def test_requests_that_do_not_say_how_far_was_read_are_refused_when_each_record_
     assert [{*problems} for problems in found] == [{"http.response.record.offset.pointer"}] * 2 + [set()]
 
 
+def test_a_new_source_without_an_offset_must_choose_to_repeat_each_response() -> None:
+    def problems(config: dict[str, str]) -> str:
+        return "".join(asyncio.run(HttpSource.validate(settings_from(HttpSourceSettings, config))).values())
+
+    given = {"http.request.url": "http://127.0.0.1", "kafka.topic": "t"}
+    name, _, value = problems(given).rpartition(" ")[2].partition("=")
+    assert (name, problems(given | {name: value})) == ("http.record.filter.factory", "")
+    assert problems(dict(with_former_defaults(HttpSource, given, 1))) == ""
+    assert name not in with_former_defaults(HttpSource, given | {"http.response.record.offset.pointer": "id=/id"}, 1)
+
+
 def test_pointer_leads_into_json() -> None:
     content = json.loads('{"a/b": [{"~": 1}]}')
     assert [pointed_at(content, one) for one in ("/a~1b/0/~0", "/a~1b/1", "/x/y", "", "/")] == [1, None, None, content, content]
@@ -154,4 +166,5 @@ def test_password_in_a_url_is_sent_but_never_logged_or_stored(caplog) -> None:
 
 def test_source_rejects_a_template_that_it_cannot_evaluate() -> None:
     config = {"http.request.url": "http://127.0.0.1", "kafka.topic": "t", "http.request.params": "since=${offset.timestamp?long}"}
+    config |= {"http.response.record.offset.pointer": "timestamp=/at"}
     assert asyncio.run(HttpSource.validate(settings_from(HttpSourceSettings, config))).keys() == {"http.request.params"}

@@ -78,7 +78,7 @@ class HttpSourceSettings(ExactSourceSettings, TlsSettings):
     http_response_record_pointer: str = setting("The JSON Pointer to the value in a record.", default="")
     http_response_record_key_pointer: str | None = setting("The JSON Pointer to the key in a record.", default=None)
     http_response_record_offset_pointer: tuple[str, ...] = setting(
-        "The JSON Pointers to the offset's fields in a record, as name=/pointer.", default=()
+        f"The JSON Pointers to the offset's fields in a record, as name=/pointer. Only {_NO_FILTER} works without them.", default=()
     )
     http_timer_interval_millis: int = setting("How often to poll.", default=60_000, minimum=0)
     http_timer_catchup_interval_millis: int = setting(
@@ -163,6 +163,12 @@ class HttpSource(SourceConnector[HttpSourceSettings]):
                 "http.response.record.offset.pointer",
                 "exactly.once.support=required needs an offset: specify where each record has it, and request the records after it with "
                 "${offset.NAME}",
+            )
+        if not settings.http_response_record_offset_pointer and filter_name != _NO_FILTER:
+            problems.setdefault(
+                "http.response.record.offset.pointer",
+                "Without an offset, each poll and each restart repeats the whole response. Set http.response.record.offset.pointer to "
+                f"where each record has its id, such as id=/id. To publish every response, set http.record.filter.factory={_NO_FILTER}",
             )
         return problems
 

@@ -30,6 +30,7 @@ _DEFAULTS_BEFORE_2: Final = {
     "topic.repair": "false",
     "zero.substitutes": "true",
     "file.encoding.errors": "replace",
+    "interval.handling.mode": "numeric",
 }
 
 
@@ -42,6 +43,10 @@ def with_former_defaults(connector: ConnectorClass, config: Config, revision: in
         former |= _DEFAULTS_BEFORE_1
     if has_catalog(config):
         del former["topic.repair"]
+    if "changes" in config.get("connector.class", "").lower():
+        former["record.format.initial"] = "legacy"
+    if not config.get("http.response.record.offset.pointer", "").strip():
+        former["http.record.filter.factory"] = "PassthroughRecordFilterFactory"
     setting_names = {definition.name for definition in definitions_of(connector.settings_class)}
     applied = {name: text for name, text in former.items() if name in setting_names and name not in config}
     applied |= {name: "prefer" for name in _timescale_modes(config) if name not in config}
@@ -56,6 +61,11 @@ def _timescale_modes(config: Config) -> list[str]:
 
 def skips_unsendable_records(revision: int) -> bool:
     """Whether `errors.tolerance` covers a record that is too large for the producer of an exactly-once source. In Kafka, it does not."""
+    return revision >= 2
+
+
+def checks_registry_credentials(revision: int) -> bool:
+    """Whether validation rejects a converter that would send its credentials in plaintext."""
     return revision >= 2
 
 
