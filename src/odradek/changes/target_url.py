@@ -209,6 +209,7 @@ def _iceberg(parts: _Parts) -> tuple[dict[str, str], str | None]:
         config["iceberg.credential"] = f"{parts.user}:{parts.password or ''}"
     if parts.address:
         _single_address(parts)
+        config |= _tls(parts, by_default=False)[1]
         config["iceberg.catalog"] = f"{'https' if parts.is_encrypted else 'http'}://{parts.address}{parts.path.rstrip('/')}"
     elif parts.is_encrypted or not parts.path.strip("/") or given.keys() - {"namespace"}:
         raise parts.error("needs either a catalog's host, or a directory without a catalog's options")

@@ -19,9 +19,12 @@ from odradek.changes.target_url import parse_target_url
 from odradek.connect import ConnectRecord, SinkRun
 from odradek.connect.cdc.mysql.source import MySqlChanges
 from odradek.connect.cdc.postgres.source import PostgresChanges
+from odradek.connect.config_providers import ConfigProviders
 from odradek.connect.connectors.http_sink import HttpSink
+from odradek.connect.connectors.iceberg_sink import IcebergSettings, IcebergSink
 from odradek.connect.connectors.jdbc.source import JdbcSource
 from odradek.connect.connectors.s3.sink import S3Sink
+from odradek.connect.converters.choice import plaintext_registry_problems
 from odradek.connect.core.configs import DEFAULTS_REVISION
 from odradek.connect.core.plaintext_secrets import plaintext_problem
 from odradek.connect.core.upgrades import with_former_defaults
@@ -32,9 +35,11 @@ from odradek.connect.plugin.catalog import Catalog
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.harness import try_source
 from odradek.connect.plugin.settings import settings_from
+from odradek.connect.worker.validation import validated
 from tests.connect.scripted_http import Answer, ScriptedServer
 from tests.support.certificates import Authority
 from tests.support.database_server import DatabaseServer, missing_reason
+from tests.support.odradek_node import free_port
 
 pytestmark = [pytest.mark.timeout(240)]
 
@@ -158,8 +163,11 @@ def test_the_default_mode_depends_on_the_host(url, mode):
 
 @pytest.mark.parametrize(
     "url",
-    ["redis://:pw@HOST", "clickhouse://me:pw@HOST", "opensearch://me:pw@HOST", "opensearch://HOST?api_key=k", "http://me:pw@HOST/hook"],
-)
+    [
+        "redis://:pw@HOST", "clickhouse://me:pw@HOST", "opensearch://me:pw@HOST", "opensearch://HOST?api_key=k", "http://me:pw@HOST/hook",
+        "iceberg+http://HOST?token=t", "iceberg+http://id:secret@HOST",
+    ],
+)  # fmt: skip
 def test_a_sink_sends_no_secret_in_plaintext_unless_that_is_local_or_chosen(url):
     def problem(host, option="", revision=DEFAULTS_REVISION):
         separator = "#" if url.startswith("http") else "&" if "?" in url else "?"
@@ -169,6 +177,49 @@ def test_a_sink_sends_no_secret_in_plaintext_unless_that_is_local_or_chosen(url)
 
     assert "sslmode=disable" in problem("db.example")
     assert [problem("127.0.0.1"), problem("db.example", "sslmode=disable"), problem("db.example", revision=1)] == [None] * 3
+
+
+def test_an_iceberg_catalog_with_a_private_ca_is_verified(tmp_path, monkeypatch):
+    for name in ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE"):
+        monkeypatch.delenv(name, raising=False)
+    authority = Authority()
+    (pem := tmp_path / "server.pem").write_text(authority.issue(host="127.0.0.1").pem())
+    with ScriptedServer(lambda _: Answer(200, {"defaults": {}, "overrides": {}}), certificate=str(pem)) as catalog:
+
+        def connect(options):
+            settings = settings_from(IcebergSettings, parse_target_url(f"iceberg+{catalog.url}?token=t{options}").config)
+            assert asyncio.run(IcebergSink.validate(settings)) == {}
+            IcebergSink.row_target(settings)._catalog()
+
+        with pytest.raises(OSError, match="CERTIFICATE_VERIFY_FAILED"):
+            connect("")
+        assert not catalog.asked
+        connect(f"&sslrootcert={authority.write(tmp_path / 'ca.pem')}")
+        assert catalog.asked[0].headers["authorization"] == "Bearer t"
+
+
+@pytest.mark.parametrize(
+    "login", [{"basic.auth.credentials.source": "USER_INFO", "basic.auth.user.info": "me:pw"}, {"schema.registry.url": "http://me:pw@HOST"}]
+)
+def test_a_converter_sends_no_secret_in_plaintext_unless_that_is_local_or_chosen(login):
+    """Validation connects neither to the registry nor to Kafka."""
+    worker = {"bootstrap.servers": f"127.0.0.1:{free_port()}"}
+
+    def problems(host, converter=(), revision=DEFAULTS_REVISION):
+        settings = {"schema.registry.url": "http://HOST", **login, **dict(converter)}
+        config = {"name": "c", "connector.class": "file-sink", "topics": "t", "value.converter": "AvroConverter"}
+        config |= {f"value.converter.{name}": text.replace("HOST", host) for name, text in settings.items()}
+        return asyncio.run(validated(Catalog.installed(), config, worker, ConfigProviders(), revision)).problems
+
+    assert "value.converter.tls.mode=disable" in problems("registry.example")["value.converter"][0]
+    assert problems("127.0.0.1") == problems("registry.example", {"tls.mode": "disable"}) == problems("registry.example", revision=1) == {}
+
+
+def test_a_converter_may_use_the_workers_own_plaintext_registry():
+    worker = {"schema.registry.url": "http://registry.example", "schema.registry.basic.auth.user.info": "worker:pw"}
+    assert plaintext_registry_problems({"value.converter": "AvroConverter"}, worker) == {}
+    own_login = {"value.converter.schema.registry.url": "http://registry.example", "value.converter.basic.auth.user.info": "me:pw"}
+    assert plaintext_registry_problems({"value.converter": "AvroConverter", **own_login}, worker).keys() == {"value.converter"}
 
 
 @pytest.mark.parametrize(

@@ -9,20 +9,21 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 from importlib.util import find_spec
-from typing import TYPE_CHECKING, final
+from typing import TYPE_CHECKING, Any, final
 
-from odradek.base.errors import Misuse
+from odradek.base.errors import Misuse, SettingError
 from odradek.base.install_hint import install_command
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.settings import Password, setting
+from odradek.connect.plugin.tls import VERIFY_FULL, Tls, TlsSettings
 
 if TYPE_CHECKING:
     from odradek.connect.plugin.row_target import RowTarget
 
 
 @dataclass(frozen=True, kw_only=True)
-class IcebergSettings:
+class IcebergSettings(TlsSettings):
     """At least one of the warehouse and the catalog is required."""
 
     iceberg_warehouse: str = setting("A directory on the worker, or the name or location of a warehouse in the catalog.", default="")
@@ -41,7 +42,12 @@ class IcebergSettings:
     iceberg_rest_signing_region: str = setting("The AWS region in the signature. The default is iceberg.s3.region.", default="")
 
     @property
-    def catalog_options(self) -> dict[str, str]:
+    def tls(self) -> Tls:
+        """For the REST catalog."""
+        return self.tls_over(Tls(mode=VERIFY_FULL if self.iceberg_catalog.startswith("https") else "disable"))
+
+    @property
+    def catalog_options(self) -> dict[str, Any]:
         """By pyiceberg's names."""
         options = {
             "token": self.iceberg_token,
@@ -61,7 +67,15 @@ class IcebergSettings:
                 "client.access-key-id": self.iceberg_s3_access_key_id,
                 "client.secret-access-key": self.iceberg_s3_secret_access_key,
             }
-        return {name: str(value) for name, value in options.items() if value}
+        return {name: str(value) for name, value in options.items() if value} | self._tls_options
+
+    @property
+    def _tls_options(self) -> dict[str, Any]:
+        if not self.has_tls_settings:
+            return {}
+        tls = self.tls
+        client = {name: path for name, path in (("cert", tls.certificate_file), ("key", tls.key_file)) if path}
+        return {"ssl": {"cabundle": tls.ca_file if tls.verifies_certificate else False, "client": client}}
 
 
 @final
@@ -70,13 +84,20 @@ class IcebergSink(SinkConnector[IcebergSettings]):
 
     @classmethod
     async def validate(cls, settings: IcebergSettings) -> Mapping[str, str]:
-        """Check that the tables have a location."""
+        """Check that the tables have a location, and the settings of the catalog."""
         if settings.iceberg_catalog and not settings.iceberg_catalog.startswith(("http://", "https://")):
             return {"iceberg.catalog": "the catalog is not an HTTP URL"}
         if not settings.iceberg_catalog and not settings.iceberg_warehouse.startswith("/"):
             return {"iceberg.warehouse": "without iceberg.catalog, the warehouse must be the absolute path of a directory"}
         if (settings.iceberg_rest_signing_name or settings.iceberg_rest_signing_region) and not settings.iceberg_rest_sigv4_enabled:
             return {"iceberg.rest.sigv4.enabled": "a signing name or region needs rest.sigv4-enabled=true"}
+        if settings.tls_key_password:
+            return {"tls.key.password": "pyiceberg cannot use an encrypted client key: decrypt it with `openssl pkey`"}
+        try:
+            settings.tls.check_scheme(is_encrypted=settings.iceberg_catalog.startswith("https"))
+            settings.tls.context()
+        except SettingError as error:
+            return {"tls.mode": str(error)}
         if settings.iceberg_rest_sigv4_enabled and find_spec("boto3") is None:
             return {"iceberg.rest.sigv4.enabled": f"SigV4 needs boto3 on the Connect worker: {install_command('aws')}"}
         return {}

@@ -22,6 +22,7 @@ from odradek.connect.converters.header_text import SimpleHeaderConverter
 from odradek.connect.converters.json_converter import LenientKeys, LenientValues
 from odradek.connect.converters.worker_registry import with_registry
 from odradek.connect.core.owners import OWNER
+from odradek.connect.core.plaintext_secrets import registry_login, registry_plaintext_problem
 from odradek.connect.data.errors import DataError
 from odradek.connect.plugin.compatibility import Findings, classify
 from odradek.connect.plugin.settings import Definition, NoSettings, definitions_of, settings_from
@@ -117,6 +118,26 @@ def lacks_registry(part: Part, connector: Mapping[str, str], worker: Mapping[str
     return prefix is not None and not _with_registry(part, prefix, connector, worker).get(f"{prefix}schema.registry.url", "").strip()
 
 
+def plaintext_registry_problems(connector: Mapping[str, str], worker: Mapping[str, str]) -> dict[str, str]:
+    """For valid converters, by setting name. The worker's operator has chosen how the worker's own credentials reach its own registry."""
+    problems = {}
+    for part in get_args(Part):
+        prefix = getattr(converter_class(named_converter(part, connector, worker)[0] or JSON), "registry_prefix", None)
+        if prefix is None:
+            continue
+        settings = _registry_part(_with_registry(part, prefix, connector, worker), prefix)
+        of_worker = (with_registry({}, {}, worker, None), _registry_part(_with_registry(part, prefix, {}, worker), prefix))
+        if registry_login(settings) in map(registry_login, of_worker):
+            continue
+        if problem := registry_plaintext_problem(f"{part}.converter.{prefix}", settings):
+            problems[f"{part}.converter"] = problem
+    return problems
+
+
+def _registry_part(settings: Mapping[str, str], prefix: str) -> dict[str, str]:
+    return {name.removeprefix(prefix): text for name, text in settings.items() if name.startswith(prefix)}
+
+
 def named_converter(part: Part, connector: Mapping[str, str], worker: Mapping[str, str]) -> tuple[str | None, dict[str, str]]:
     """Return the class name and its settings. The worker's settings are inherited only if the connector names no class."""
     setting = f"{part}.converter"
@@ -128,7 +149,7 @@ def named_converter(part: Part, connector: Mapping[str, str], worker: Mapping[st
 def _with_registry(part: Part, prefix: str, connector: Mapping[str, str], worker: Mapping[str, str]) -> dict[str, str]:
     """The settings of a converter whose registry settings start with `prefix`."""
     layers = settings_of(part, connector), {} if connector.get(f"{part}.converter", "").strip() else settings_of(part, worker)
-    own, inherited = ({name.removeprefix(prefix): text for name, text in one.items() if name.startswith(prefix)} for one in layers)
+    own, inherited = (_registry_part(layer, prefix) for layer in layers)
     others = {name: text for name, text in (layers[1] | layers[0]).items() if not name.startswith(prefix)}
     return others | {prefix + name: text for name, text in with_registry(own, inherited, worker, connector.get(OWNER)).items()}
 

@@ -47,6 +47,10 @@ def registry_settings(config: Mapping[str, str]) -> RegistrySettings:
     if _PREFIXED_USER in config:
         # Confluent's client has this older name too, and Confluent Cloud's examples use it.
         config = {"basic.auth.user.info": config[_PREFIXED_USER], **{name: text for name, text in config.items() if name != _PREFIXED_USER}}
+    # Only validation reads it.
+    if config.get("tls.mode", "disable").strip().lower() != "disable":
+        raise SettingError("a converter's tls.mode can only be disable, because the registry's URL decides whether TLS is used")
+    config = {name: text for name, text in config.items() if name != "tls.mode"}
     of_registry = {name: text for name, text in config.items() if name in REGISTRY_SETTINGS or name.startswith(_TLS)}
     of_serde = {name: text for name, text in config.items() if name in SERDE_SETTINGS and name not in of_registry}
     idle = config.keys() - of_registry.keys() - of_serde.keys()

@@ -18,7 +18,13 @@ from odradek.connect.cdc.common.settings import CdcSettings
 from odradek.connect.cdc.repair.requirements import PLAIN_LOG_CHOICE, repair_problems
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.config_providers import ConfigProviders, UnresolvedSetting
-from odradek.connect.converters.choice import converter_findings, converter_for, header_converter_for, lacks_registry
+from odradek.connect.converters.choice import (
+    converter_findings,
+    converter_for,
+    header_converter_for,
+    lacks_registry,
+    plaintext_registry_problems,
+)
 from odradek.connect.core.config_infos import config_infos
 from odradek.connect.core.configs import Config
 from odradek.connect.core.connector_settings import SinkSettings, SourceSettings, problems_in
@@ -28,7 +34,7 @@ from odradek.connect.core.override_policy import override_problems
 from odradek.connect.core.owners import OWNER
 from odradek.connect.core.plaintext_secrets import plaintext_problem
 from odradek.connect.core.setting_findings import findings_of
-from odradek.connect.core.upgrades import with_former_defaults
+from odradek.connect.core.upgrades import checks_registry_credentials, with_former_defaults
 from odradek.connect.core.worker_settings import EXACTLY_ONCE_SUPPORT
 from odradek.connect.launching.task_process import call_in_process
 from odradek.connect.plugin.catalog import Catalog, ConnectorClass, UnknownConnector
@@ -78,7 +84,8 @@ async def validated(catalog: Catalog, config: Config, worker: Config, providers:
     except UnknownConnector as error:
         raise HttpRefusal(400, str(error)) from error
     try:
-        check = partial(_checked, connector, with_former_defaults(connector, providers.resolved(config), defaults_revision), worker)
+        effective = with_former_defaults(connector, providers.resolved(config), defaults_revision)
+        check = partial(_checked, connector, effective, worker, defaults_revision)
         found = await (call_in_process(check, VALIDATE_S) if calls_in_process(connector, config, worker) else check())
     except UnresolvedSetting as error:
         findings = findings_of(connector, config, chain_settings(config))
@@ -88,11 +95,13 @@ async def validated(catalog: Catalog, config: Config, worker: Config, providers:
     return replace(found, problems={name: [providers.hidden(one, config) for one in several] for name, several in found.problems.items()})
 
 
-async def _checked(connector: ConnectorClass, config: Config, worker: Config) -> Validated:
+async def _checked(connector: ConnectorClass, config: Config, worker: Config, defaults_revision: int) -> Validated:
     findings = findings_of(connector, config, chain_settings(config))
     of_converters = converter_findings(config, worker)
     warnings = findings.warnings | of_converters.warnings | isolation_warnings(connector, config, worker)
     problems = await _problems(connector, config, worker, findings.errors)
+    if not problems and checks_registry_credentials(defaults_revision):
+        problems = {name: [problem] for name, problem in plaintext_registry_problems(config, worker).items()}
     has_no_registry = "value.converter" in problems and lacks_registry("value", config, worker)
     return Validated(connector, problems, warnings, findings.unknown | of_converters.unknown, has_no_registry)
 
