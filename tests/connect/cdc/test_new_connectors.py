@@ -1,5 +1,6 @@
 """A new CDC connector publishes no value that its table lacks, and compacts no history unasked."""
 
+import json
 from decimal import Decimal
 
 import pytest
@@ -10,6 +11,7 @@ from odradek.connect.cdc.postgres.source import PostgresChanges
 from odradek.connect.cdc.repair.requirements import record_format
 from odradek.connect.connectors.jdbc.debezium_sink import DebeziumJdbcSink
 from odradek.connect.core.upgrades import with_former_defaults
+from odradek.connect.plugin.catalog import Catalog
 from odradek.connect.plugin.harness import try_sink
 from odradek.connect.plugin.settings import settings_from
 from tests.connect.cdc import test_cdc_recovery
@@ -24,6 +26,7 @@ from tests.connect.cdc.test_cdc_recovery import server as server
 from tests.connect.cdc.test_cdc_recovery import servers as servers
 from tests.support.database_server import DatabaseServer, missing_reason
 from tests.support.odradek_node import free_port
+from tests.support.polling import wait_until
 
 pytestmark = [pytest.mark.timeout(240)]
 
@@ -44,6 +47,49 @@ def test_a_connector_with_a_short_class_name_writes_debeziums_format(plain):
     plain.sql("CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
     plain.configure(connector_class="postgres-changes" if plain.is_postgres else "mysql-changes")
     assert "sequence" in plain.read(1)[0].value["source"]
+
+
+@both
+def test_a_former_connector_without_an_offset_keeps_the_format_of_its_class_name(plain):
+    plain.sql("CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
+    plain.configure(connector_class="postgres-changes" if plain.is_postgres else "mysql-changes")
+    plain.config = dict(with_former_defaults(Catalog.installed().find(plain.config["connector.class"]), plain.config, 1))
+    assert "sequence" not in plain.read(1)[0].value["source"]
+
+
+ZONES = {
+    "transforms": "zone",
+    "transforms.zone.type": "io.debezium.transforms.TimezoneConverter",
+    "transforms.zone.converted.timezone": "UTC",
+}
+
+
+@only_postgres
+@pytest.mark.parametrize(
+    ("settings", "missing"),
+    [
+        ({}, [None, None]),
+        ({"value.converter": "JsonConverter", "value.converter.schemas.enable": "false", **ZONES}, [None, None]),
+        ({"zero.substitutes": "true"}, [0, "new"]),
+    ],
+)
+def test_a_delete_without_a_schema_invents_no_value(shop, worker, settings, missing):
+    shop.sql("CREATE TABLE t (id int PRIMARY KEY, amount int NOT NULL, state text NOT NULL DEFAULT 'new')")
+    shop.sql("INSERT INTO t VALUES (1, 25, 'paid')")
+    config = {
+        "connector.class": "postgres-changes", "database.hostname": "127.0.0.1", "database.port": str(shop.server.port),
+        "database.user": shop.server.user, "database.dbname": shop.name, "topic.prefix": shop.name, "slot.name": shop.name,
+    }  # fmt: skip
+
+    def events():
+        return [json.loads(record.value) for record in shop.records(f"{shop.name}.public.t") if record.value]
+
+    assert worker(f"PUT /connectors/{shop.name}/config", config | settings)[0] == 201
+    wait_until(events, "the snapshot")
+    shop.sql("DELETE FROM t")
+    wait_until(lambda: events()[-1]["op"] == "d", "the delete")
+    worker(f"DELETE /connectors/{shop.name}")
+    assert list(events()[-1]["before"].values()) == [1, *missing]
 
 
 @only_postgres
@@ -140,4 +186,5 @@ def test_former_defaults_start_no_repair(revision):
     former = with_former_defaults(PostgresChanges, config, revision)
     settings = settings_from(PostgresChanges.settings_class, former)
     assert (settings.topic_repair, settings.zero_substitutes, former["transforms.t.database.sslmode"]) == (False, True, "prefer")
+    assert settings.interval_handling_mode == "numeric"
     assert record_format(CdcSettings(), former, {}) == record_format(CdcSettings(), config, {})

@@ -41,6 +41,8 @@ class CdcSource(SourceConnector[S]):
 
     captures_tables = True
     capture: Capture
+    # The worker sets it if the value converter writes no schemas, so that a required field can be null.
+    is_schemaless: bool = False
     # The worker sets it. A source awaits it as soon as it has excluded its previous task. It raises PreviousTaskActive.
     confirm_offsets: Callable[[], Awaitable[None]] | None = None
     # The worker sets it too. The promotion of the Kafka cluster's standby can rewind the stored offsets.
@@ -83,7 +85,7 @@ class CdcSource(SourceConnector[S]):
         """Replace `record.format=auto` in the settings."""
         chosen = self.settings.record_format.lower()
         if chosen == "auto":
-            chosen = (await self.stored_format(partition, offset)).get(_MARKER, "debezium")
+            chosen = (await self.stored_format(partition, offset)).get(_MARKER, self.settings.record_format_initial.lower())
         self.settings = replace(self.settings, record_format=chosen)
         self.has_debezium_format = self.settings.is_debezium
 

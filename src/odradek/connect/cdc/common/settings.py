@@ -62,8 +62,12 @@ class CdcSettings(ExactSourceSettings, TlsSettings):
     )
     record_format: str = setting(
         "Write Debezium's records, or those of earlier releases. "
-        "With auto, a connector [keeps the format it has](reference/cdc.md#record-formats), and a new one writes Debezium's.",
+        "With auto, a connector [keeps the format it has](reference/cdc.md#record-formats).",
         default="auto", one_of=("auto", "debezium", "legacy"),
+    )  # fmt: skip
+    record_format_initial: str = setting(
+        "What auto selects without offsets. Connectors from before release 0.8 have legacy, unless their class name is Debezium's.",
+        default="debezium", one_of=("debezium", "legacy"),
     )  # fmt: skip
     extended_headers_enabled: bool = setting("Add the `__debezium.context.*` headers, except in the legacy format.", default=True)
     provide_transaction_metadata: bool = setting("Publish BEGIN and END records, and number each transaction's events.", default=False)
@@ -112,7 +116,8 @@ class CdcSettings(ExactSourceSettings, TlsSettings):
     )  # fmt: skip
     zero_substitutes: bool = setting(
         "Publish MySQL's zero dates as the epoch or null, as Debezium does. With table.catalog, publish zero instead of null for "
-        "[such a value](reference/cdc.md#substituted-values) in a NOT NULL column.",
+        "[such a value](reference/cdc.md#substituted-values) in a NOT NULL column. "
+        "Without schemas, publish zero instead of null for [the columns that a delete lacks](reference/cdc.md#the-row-of-a-delete).",
         default=False,
     )
     schema_name_adjustment_mode: str = setting("How to make schema names valid in Avro.", default="none", one_of=_ADJUSTMENTS)

@@ -21,7 +21,7 @@ from odradek.connect.data.database_table import Table
 from odradek.connect.data.debezium_types import ENUM
 from odradek.connect.data.losses import Loss, count_loss
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
-from odradek.connect.data.schema import INT64, OPTIONAL_STRING, STRING, replace_schema
+from odradek.connect.data.schema import INT64, OPTIONAL_STRING, STRING, Schema, replace_schema
 from odradek.connect.databases.postgres.column_types import ColumnType, TableColumn
 
 log = logging.getLogger("odradek.connect")
@@ -158,6 +158,13 @@ class TableRecords(ChangeEvents):
             for name, one in self.layout.catalog.items()
         }
         return TableRecords(self._settings, self._selection, self._readers, self._headers, self.layout._replace(catalog=catalog))
+
+    @cached_property
+    def partial_row_schema(self) -> Schema:
+        """The schema of an event whose old row has null for the columns that are not in the WAL. A registry would reject it."""
+        catalog = {name: one._replace(is_nullable=True, default=None) for name, one in self.layout.catalog.items()}
+        layout = self.layout._replace(catalog=catalog, has_null_labels=True)
+        return TableRecords(self._settings, self._selection, self._readers, self._headers, layout).schema
 
     def _source_type(self, field: EventField) -> str:
         name, kind = list(self.layout.columns.items())[field.position]

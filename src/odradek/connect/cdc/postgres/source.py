@@ -469,7 +469,15 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         self.capture.large_values.on_connected(rows)
         self._incremental.restore(self._emitted)
         self._wal = WalRecords(
-            self.settings, self._emitted, confirmed_lsn, self._marks, self._incremental, self._builder_of, rows, self.capture
+            self.settings,
+            self._emitted,
+            confirmed_lsn,
+            self._marks,
+            self._incremental,
+            self._builder_of,
+            rows,
+            self.capture,
+            is_schemaless=self.is_schemaless,
         )
         if replication.should_enable_failover():
             # A hosted service may not allow it. The slot then works as any other.

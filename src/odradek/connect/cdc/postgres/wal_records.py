@@ -46,12 +46,15 @@ class WalRecords:
         builder_of: Callable[[Relation, int], TableRecords | None],
         current_rows: CurrentRows,
         capture: PostgresCapture,
+        *,
+        is_schemaless: bool,
     ) -> None:
         """`builder_of` takes a table and the ID of the current transaction, and returns None if the table is not captured.
 
         `confirmed_lsn` is the slot's position, and `marks` are added to every offset.
         """
         self._marks, self._current_rows, self._capture = marks, current_rows, capture
+        self._fills_partial_rows = settings.zero_substitutes or not is_schemaless
         self._reselects = settings.unavailable_value_mode.lower() == "reselect" or settings.topic_repair
         self.replay, self._is_replaying = Replay(offset, confirmed_lsn), False
         self._settings, self._incremental, self._builder_of = settings, incremental, builder_of
@@ -332,7 +335,10 @@ class WalRecords:
         if lacks_values and after is not None and records and table.defers_large_values:
             self._capture.large_values.add(table, after, records)
         if is_partial and before is not None and records:
-            table.fill_required(records[0].value["before"])
+            if self._fills_partial_rows:
+                table.fill_required(records[0].value["before"])
+            else:
+                records[0].value_schema = table.partial_row_schema
         if table.has_deferrable_key and not is_partial:
             self._shared_keys = self._shared_keys or SharedKeys(self._current_rows.find)
             if (remaining := self._shared_keys.apply(table, before, after)) is not None and records:
