@@ -80,7 +80,7 @@ class Worker(_Process):
         self._url = f"http://127.0.0.1:{port}"
         given = {
             "bootstrap.servers": bootstrap, "listeners": self._url, "offset.flush.interval.ms": "1000",
-            "offset.storage.file.filename": str(directory / f"{port}.offsets"), **settings,
+            "offset.storage.file.filename": str(directory / f"{port}.offsets"), "exactly.once.source.support": "disabled", **settings,
         }  # fmt: skip
         file = directory / f"{port}.properties"
         file.write_text("".join(f"{name}={value}\n" for name, value in given.items()))

@@ -1,4 +1,4 @@
-"""A standalone worker's source offsets are not restored together with the cluster."""
+"""An at-least-once standalone worker's source offsets are not restored together with the cluster."""
 
 import pytest
 
@@ -17,7 +17,8 @@ class Job:
         self.lines.touch()
 
     def worker(self):
-        return WorkerServer(self.kafka.bootstrap, {"offset.storage.file.filename": str(self.offsets)}, is_alone=True)
+        settings = {"offset.storage.file.filename": str(self.offsets), "exactly.once.source.support": "disabled"}
+        return WorkerServer(self.kafka.bootstrap, settings, is_alone=True)
 
     def copy(self, worker, text=""):
         config = {"connector.class": "FileStreamSource", "topic": "lines", "file": str(self.lines), "value.converter": "StringConverter"}

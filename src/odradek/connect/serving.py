@@ -53,6 +53,7 @@ from odradek.connect.routes.usage import UsageRoutes
 from odradek.connect.store.cluster_mode import exactly_once_support
 from odradek.connect.store.fork_guard import is_fork, stop_copied_connectors
 from odradek.connect.store.memory_store import MemoryStore
+from odradek.connect.store.offsets_file import TOPIC_PREFIX, offsets_topic, save_topic
 from odradek.connect.store.state import Kind, State, Store
 from odradek.connect.store.topic_store import TopicStore
 from odradek.connect.worker import metrics, signing
@@ -105,12 +106,13 @@ class WorkerPlan:
 @final
 @dataclass(frozen=True, slots=True)
 class _Assembly:
-    """A worker with one history of the internal topics. `topics` is None in standalone mode."""
+    """A worker with one history of the internal topics. `topics` is None if the offsets are in a file."""
 
     application: JsonApplication
     connectors: Connectors
     running: asyncio.Task[None]
     topics: TopicStore | None
+    is_alone: bool
 
 
 @final
@@ -166,11 +168,6 @@ async def serving_worker(plan: WorkerPlan, catalog: Catalog) -> AsyncIterator[Se
     config = providers.resolved(plan.config)
     settings = settings_from(WorkerSettings, config)
     policy_of(config)
-    if settings.is_exactly_once and plan.is_alone:
-        raise StartRefused(
-            "exactly.once.source.support=enabled needs offsets in a topic, but a standalone worker stores them in a file: start the "
-            "worker without connector files, and create the connectors with `odradek connect create`"
-        )
     client = ClientSettings(config, providers=providers)
     starting = _StartingApplication()
     logs = RecentLogs()
@@ -201,6 +198,9 @@ async def _supervise(
 ) -> None:
     """Replace the assembly in `stack` whenever its topics diverge. Raises the error that ends the worker."""
     while (divergence := await _divergence_of(assembly)) is not None:
+        if assembly.is_alone:
+            # Its connectors are only in memory, so it cannot reload them.
+            raise StartRefused(f"{divergence}. Start the worker again, and its sources resume at the offsets that the topic has now")
         log.warning(
             "Connect's internal topics were rewound; reloading connectors and offsets",
             extra={"reason": str(divergence), "help": "repeat the connector changes that were made after the backup"},
@@ -236,16 +236,19 @@ async def _assembled(
     async with AsyncExitStack() as stack:
         state = State()
         store: Store
+        topics: TopicStore | None
         membership: Membership
         if plan.is_alone:
-            store = await _memory_store(settings, client, state)
+            store, settings = await _standalone_store(stack, settings, client, state)
+            topics = store.offset_store
+            config = {**config, EXACTLY_ONCE_SUPPORT: "enabled" if settings.is_exactly_once else "disabled"}
             membership = SoleMember(state.configs, url)
         else:
-            store = topic_store = await stack.enter_async_context(TopicStore(_topics(settings, config), client, state))
+            store = topics = await stack.enter_async_context(TopicStore(_topics(settings, config), client, state))
             support = await exactly_once_support(store, settings)
             settings, config = replace(settings, exactly_once_source_support=support), {**config, EXACTLY_ONCE_SUPPORT: support}
             if await is_fork(plan.standby_status(), client):
-                await stop_copied_connectors(topic_store)
+                await stop_copied_connectors(topics)
             access = await stack.enter_async_context(_group_access(settings, client, url))
             membership = GroupMember(settings, state.configs, access, store.catch_up)
         statuses = StatusWriter(store, url.partition("://")[2], partial(redacted_trace, catalog, providers))
@@ -268,7 +271,6 @@ async def _assembled(
             settings, config, providers, catalog, store, membership, statuses, publish, fencing.fence, rights, plan.standby_status
         )
         offsets = ConnectorOffsets(connectors, client, settings)
-        topics = store if isinstance(store, TopicStore) else None
 
         async def positions() -> PartPositions:
             own = {} if topics is None else {"the reader of the internal topics": topics.positions()}
@@ -291,8 +293,8 @@ async def _assembled(
         started_s = time.monotonic()
         admin = await stack.enter_async_context(Admin(settings=client.admin()))
         health = await stack.enter_async_context(ServiceHealth("connect", admin.requester, positions, other_problems=other_problems))
-        if not plan.is_alone:
-            replicas = StateReplicas(admin, {topic.name: topic.replicas for topic in _topics(settings, config).values()})
+        if topics is not None:
+            replicas = StateReplicas(admin, {topic.name: topic.replicas for topic in topics.plans.values()})
             await stack.enter_async_context(repeating(replicas.complete, REPLICAS_CHECK_S))
         databases = DatabaseRoutes(connectors, offsets)
         endpoints = [
@@ -303,7 +305,7 @@ async def _assembled(
             *CopyRoutes(connectors).routes(),
             *SlotRoutes(connectors).routes(),
             *LetterRoutes(LetterBox(connectors, client)).routes(),
-            *UsageRoutes(connectors, is_alone=plan.is_alone).routes(),
+            *UsageRoutes(connectors, is_alone=plan.is_alone, offsets_topic=topics and topics.plans[Kind.OFFSET].name).routes(),
             *ServerRoutes(connectors, logs, worker.log_levels, fencing).routes(),
         ]
         application = JsonApplication(
@@ -328,7 +330,7 @@ async def _assembled(
         keys = asyncio.create_task(_renew_keys(connectors), name="session keys")
         adoption = asyncio.create_task(adopt_positions(connectors, offsets), name="sink positions")
         try:
-            yield _Assembly(application, connectors, running, topics)
+            yield _Assembly(application, connectors, running, topics, plan.is_alone)
         finally:
             keys.cancel()
             adoption.cancel()
@@ -342,11 +344,28 @@ def _url(served: Served, settings: WorkerSettings) -> str:
     return Served(host, settings.rest_advertised_port or served.port, served.scheme).url
 
 
-async def _memory_store(settings: WorkerSettings, client: ClientSettings, state: State) -> MemoryStore:
-    async with Admin(settings=client.admin()) as admin:
-        cluster_id = (await admin.describe_cluster()).cluster_id
-    file = settings.offset_storage_file_filename
-    return MemoryStore(state, None if file is None else Path(file), cluster_id)
+async def _standalone_store(
+    stack: AsyncExitStack, settings: WorkerSettings, client: ClientSettings, state: State
+) -> tuple[MemoryStore, WorkerSettings]:
+    """Also returns the settings for that store. An offsets topic gives its name to the transactional ids too."""
+    file = None if settings.offset_storage_file_filename is None else Path(settings.offset_storage_file_filename)
+    topic = offsets_topic(file, settings)
+    if file is None or topic is None:
+        async with Admin(settings=client.admin()) as admin:
+            cluster_id = (await admin.describe_cluster()).cluster_id
+        return MemoryStore(state, file, cluster_id), settings
+    topic_plan = TopicPlan(name=topic, partitions=1, replicas=settings.offset_storage_replication_factor, settings={})
+    try:
+        topic_store = await stack.enter_async_context(TopicStore({Kind.OFFSET: topic_plan}, client, state))
+    except StartRefused as error:
+        raise StartRefused(
+            f"{error}. A standalone worker keeps the offsets of exactly-once sources in that topic. Give its user all permissions on the "
+            f"topics and transactional ids with the prefix {TOPIC_PREFIX}, or start a new worker with {EXACTLY_ONCE_SUPPORT}=disabled"
+        ) from error
+    save_topic(file, topic)
+    support = settings.exactly_once_source_support or "enabled"
+    settings = replace(settings, group_id=topic, offset_storage_topic=topic, exactly_once_source_support=support)
+    return MemoryStore(state, None, topic_store.cluster_id, topic_store), settings
 
 
 def _topics(settings: WorkerSettings, config: Mapping[str, str]) -> dict[Kind, TopicPlan]:

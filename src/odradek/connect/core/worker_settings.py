@@ -34,7 +34,7 @@ class WorkerSettings:
     config_storage_replication_factor: int = setting("The replication factor of the config topic; -1 uses the broker default.", default=3)
     offset_storage_replication_factor: int = setting("The replication factor of the offset topic; -1 uses the broker default.", default=3)
     status_storage_replication_factor: int = setting("The replication factor of the status topic; -1 uses the broker default.", default=3)
-    offset_storage_file_filename: str | None = setting("The source offsets file of a standalone worker.", default=None)
+    offset_storage_file_filename: str | None = setting("The file with a standalone worker's offsets, or with their topic.", default=None)
     session_timeout_ms: int = setting("How long a worker may miss heartbeats before it leaves the group.", default=10_000, minimum=1)
     heartbeat_interval_ms: int = setting("How often a worker sends a heartbeat.", default=3_000, minimum=1)
     rebalance_timeout_ms: int = setting("How long workers may take to rejoin in a rebalance.", default=60_000, minimum=1)

@@ -30,19 +30,20 @@ _USER: Final = "Kafka Connect"
 
 @final
 class UsageRoutes:
-    """A standalone worker (`is_alone`) has no topics and no group."""
+    """A standalone worker (`is_alone`) has no group, and at most an `offsets_topic`."""
 
-    def __init__(self, connectors: Connectors, *, is_alone: bool) -> None:
+    def __init__(self, connectors: Connectors, *, is_alone: bool, offsets_topic: str | None) -> None:
         self._connectors = connectors
         self._rights = connectors.admission.rights
         self._is_alone = is_alone
+        self._offsets_topic = offsets_topic
 
     def routes(self) -> list[Endpoint]:
         return [Endpoint("GET", USAGE_PATH, self.usage, Need.READ)]
 
     async def usage(self, request: Request) -> object:
         caller, store = caller_of(request), self._connectors.store
-        uses = [] if self._is_alone else self._worker_uses()
+        uses = self._worker_uses()
         for name, config in sorted(store.state.configs.connectors.items()):
             owned = [owned_use(use, caller, config.get(OWNER), "connector") for use in self._connector_uses(name, config)]
             # A group has its connector's name.
@@ -51,6 +52,8 @@ class UsageRoutes:
 
     def _worker_uses(self) -> list[Use]:
         access, settings = self._rights.access, self._rights.settings
+        if self._is_alone:
+            return [] if self._offsets_topic is None else [state_use(access, _USER, self._offsets_topic)]
         return [
             state_use(access, _USER, settings.config_storage_topic, partitions=1),
             state_use(access, _USER, settings.offset_storage_topic),

@@ -36,7 +36,7 @@ class TopicStore:
     def __init__(self, topics: Mapping[Kind, TopicPlan], client: ClientSettings, state: State, *, timeout_s: float = 30.0) -> None:
         self.state = state
         self.cluster_id = ""
-        self._topics = topics
+        self.plans = topics
         self._kinds = {plan.name: kind for kind, plan in topics.items()}
         self._client = client
         self._timeout_s = timeout_s
@@ -47,10 +47,10 @@ class TopicStore:
             self.cluster_id = (await admin.describe_cluster()).cluster_id
             partitions = [
                 TopicPartition(plan.name, index)
-                for plan in self._topics.values()
+                for plan in self.plans.values()
                 for index in range(await prepared(admin, plan, holds="connectors", log=log))
             ]
-            await compact_often(admin, [plan.name for kind, plan in self._topics.items() if kind is not Kind.CONFIG], log=log)
+            await compact_often(admin, [plan.name for kind, plan in self.plans.items() if kind is not Kind.CONFIG], log=log)
         self._shared = StateTopics(
             Producer(settings=self._client.producer(WRITING), on_failure=log_failure),
             Consumer(settings=self._client.consumer({**READING, "isolation.level": "read_committed"})),
@@ -80,7 +80,7 @@ class TopicStore:
 
     async def write(self, kind: Kind, records: Sequence[Written]) -> None:
         """Append records and wait until the state reflects them. Raises StoreFailed."""
-        plan = self._topics[kind]
+        plan = self.plans[kind]
         try:
             async with asyncio.timeout(self._timeout_s):
                 await self._shared.write(plan.name, records, partition=0 if kind is Kind.CONFIG else None)
@@ -95,7 +95,7 @@ class TopicStore:
 
     async def catch_up_offsets(self) -> None:
         """Read to the log end, because committed transactions may follow an open one and would otherwise be missed."""
-        name = self._topics[Kind.OFFSET].name
+        name = self.plans[Kind.OFFSET].name
 
         async def until_end() -> None:
             async with Admin(settings=self._client.admin()) as admin:

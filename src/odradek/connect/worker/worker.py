@@ -235,7 +235,7 @@ class Worker:
             offsets=self._store.state.offsets.of(task.connector),
             used_topics=tuple(self._store.state.statuses.topics.get(task.connector, ())),
             generation=configs.generations[task.connector],
-            has_offsets_in_kafka=not isinstance(self._store, MemoryStore),
+            has_offsets_in_kafka=not isinstance(self._store, MemoryStore) or self._store.offset_store is not None,
             defaults_revision=configs.defaults_revision(task.connector),
             providers=self._providers,
         )
