@@ -266,3 +266,39 @@ def test_a_row_before_the_remembered_ones_fails_the_task(server, app, monkeypatc
 
     with pytest.raises(PositionLost, match="missed 1 or more rows"):
         follow(config_of(server.jdbc_url), steps())
+
+
+@pytest.mark.parametrize("mode", ["incrementing", "timestamp", "timestamp+incrementing"])
+@pytest.mark.parametrize("column_type", ["date", "timestamp"])
+@pytest.mark.parametrize(("server", "is_sqlite"), [("postgresql", False), ("postgresql", True), ("mariadb", False)], indirect=["server"])
+def test_a_query_gets_its_late_rows_and_keeps_its_count_across_a_restart(server, tmp_path, monkeypatch, mode, column_type, is_sqlite):
+    """The last of several timestamp columns can give the position, and rows without one do not count."""
+    monkeypatch.setattr(jdbc_source, "RECHECK_SHARE", 1.0)
+    url = f"jdbc:sqlite:{tmp_path}/shop.db" if is_sqlite else server.jdbc_url
+    config = {
+        "connection.url": url, "mode": mode, "query": "SELECT * FROM visits", "topic.prefix": "visits", "poll.interval.ms": "20",
+        "incrementing.column.name": "id", "timestamp.column.name": "changed,created",
+    }  # fmt: skip
+
+    def visit(number, name):
+        return f"INSERT INTO visits (id, name, created) VALUES ({number}, '{name}', '2020-01-{number}')"
+
+    def steps():
+        yield lambda names, notice: "second" in names
+        execute(database, visit(15, "late"))
+        yield lambda names, notice: "late" in names
+        execute(database, visit(25, "last"))
+        yield lambda names, notice: "last" in names
+
+    with closing(Database(url, None, None)) as database:
+        table = f"CREATE TABLE visits (id int, name text, changed {column_type} NULL, created {column_type} NULL)"
+        unreachable = "INSERT INTO visits (name) VALUES ('unreachable')"
+        execute(database, "DROP TABLE IF EXISTS visits", table, unreachable, visit(10, "first"), visit(20, "second"))
+        assert follow(config, steps()) == ["first", "second", "late", "last"]
+        last = try_source(JdbcSource, config, count=4).records[-1]
+        offsets = [(last.source_partition, last.source_offset)]
+        execute(database, visit(30, "next"))
+        assert try_source(JdbcSource, config, count=1, offsets=offsets).records[0].source_offset["row_count"] == 5
+        execute(database, visit(12, "missed"))
+        with pytest.raises(PositionLost):
+            try_source(JdbcSource, config, count=1, offsets=offsets)
