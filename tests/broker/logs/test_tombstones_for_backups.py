@@ -9,6 +9,8 @@ from tests.broker.logs.compacted_cluster import stored
 
 CONFIGS = {"cleanup.policy": "compact", "delete.retention.ms": "1000", "segment.ms": "1000"}
 TOMBSTONES = [(b"customer-%d" % number, None) for number in range(10)]
+# The tombstones are a small part of the log.
+LIVE = [(b"order-%d" % number, b"1") for number in range(100)]
 
 
 def test_tombstones_that_a_base_held_back_leave_without_another_write(monkeypatch):
@@ -35,13 +37,13 @@ def test_tombstones_that_a_base_held_back_leave_without_another_write(monkeypatc
         async with site.backing_up(window_ms=70_000):
             await is_building.wait()
             await write_segment(TOMBSTONES)
-            for _ in range(2):
-                await write_segment([(b"filler", b"1")])
-            assert stored(node) == TOMBSTONES
+            await write_segment(LIVE)
+            await write_segment([(b"filler", b"1")])
+            assert stored(node) == TOMBSTONES + LIVE
 
             may_finish.set()
             await asyncio.sleep(5)
 
-            assert stored(node) == []
+            assert stored(node) == LIVE
 
     site.run(scenario)

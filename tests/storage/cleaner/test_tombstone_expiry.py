@@ -27,11 +27,11 @@ def compact(log, expiry, now_ms, bounds=UNBOUNDED):
     expiry.on_cleaned(cleaning.end_offset, now_ms, cleaning.statistics)
 
 
-def hold_back(shelf, expiry, bounds, *, live_count):
+def hold_back(shelf, expiry, bounds):
     """Leave ten expired tombstones in the log, and return the time."""
     write(shelf, range(10), None)
     compact(shelf.log, expiry, START_MS)
-    write(shelf, range(10, 10 + live_count), "live")
+    write(shelf, range(10, 45), "live")
     compact(shelf.log, expiry, START_MS + RETENTION_MS, bounds)
     return START_MS + RETENTION_MS
 
@@ -85,42 +85,33 @@ def test_tombstones_still_count_after_a_compaction_before_their_expiry():
     assert is_due(shelf.log, expiry, START_MS + 1 + RETENTION_MS)
 
 
-@pytest.mark.parametrize("bounds", [KEEP_ALL, replace(UNBOUNDED, groups_offset=0)], ids=["withheld", "awaited"])
+@pytest.mark.parametrize("bounds", [UNBOUNDED.below(1), replace(UNBOUNDED, groups_offset=0)], ids=["withheld", "awaited"])
 def test_held_tombstones_count_once_they_are_released(bounds):
     shelf = Shelf(CONFIGURATION)
     expiry = TombstoneExpiry(shelf.log, START_MS)
-    now_ms = hold_back(shelf, expiry, bounds, live_count=35)
+    now_ms = hold_back(shelf, expiry, bounds)
     write(shelf, range(100, 130), "live")
     assert not is_due(shelf.log, expiry, now_ms)
 
-    expiry.on_released(now_ms)
+    expiry.on_released(now_ms, was_blocked=False)
 
     assert is_due(shelf.log, expiry, now_ms)
 
 
-@pytest.mark.parametrize(("live_count", "is_repeated"), [(25, True), (35, False)])
-def test_idle_log_is_compacted_again_if_the_released_tombstones_exceed_half_the_ratio(live_count, is_repeated):
+@pytest.mark.parametrize("was_blocked", [True, False])
+def test_idle_log_is_compacted_once_more_only_if_the_last_compaction_was_blocked(was_blocked):
     shelf = Shelf(CONFIGURATION)
     expiry = TombstoneExpiry(shelf.log, START_MS)
-    now_ms = hold_back(shelf, expiry, KEEP_ALL, live_count=live_count)
+    now_ms = hold_back(shelf, expiry, KEEP_ALL if was_blocked else UNBOUNDED.below(1))
     assert not is_due(shelf.log, expiry, now_ms)
 
-    expiry.on_released(now_ms)
+    expiry.on_released(now_ms, was_blocked=was_blocked)
 
-    assert is_due(shelf.log, expiry, now_ms) == is_repeated
-
-
-def test_standby_that_catches_up_slowly_causes_one_repetition():
-    shelf = Shelf(CONFIGURATION)
-    expiry = TombstoneExpiry(shelf.log, START_MS)
-    now_ms = hold_back(shelf, expiry, KEEP_ALL, live_count=1)
-
-    for copied_offset in range(1, 5):
-        expiry.on_released(now_ms)
-        if is_due(shelf.log, expiry, now_ms):
-            compact(shelf.log, expiry, now_ms, UNBOUNDED.below(copied_offset))
-
-    assert records_of(shelf.log)[0].offset == 1
+    assert is_due(shelf.log, expiry, now_ms) == was_blocked
+    if was_blocked:
+        compact(shelf.log, expiry, now_ms)
+        assert all(record.value for record in records_of(shelf.log))
+        assert not is_due(shelf.log, expiry, now_ms)
 
 
 def test_tombstones_of_weekly_transactions_leave_although_every_compaction_is_held_back():
@@ -140,12 +131,12 @@ def test_tombstones_of_weekly_transactions_leave_although_every_compaction_is_he
         shelf.log.producers.entries.clear()
         if is_due(shelf.log, expiry, now_ms):
             compact(shelf.log, expiry, now_ms, KEEP_ALL)
-            expiry.on_released(now_ms)
+            expiry.on_released(now_ms, was_blocked=True)
         if is_due(shelf.log, expiry, now_ms):
             compact(shelf.log, expiry, now_ms)
         ages += [week - int(record.key) // 2 for record in records_of(shelf.log) if record.value is None]
 
-    assert max(ages) < 3
+    assert max(ages) <= 1
 
 
 def test_reopened_log_is_compacted_early_only_if_it_is_small(monkeypatch):

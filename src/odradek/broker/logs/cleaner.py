@@ -179,8 +179,8 @@ class LogCleaner:
         """Once per backoff, find the logs whose expired tombstones the other replicas no longer need."""
         if self._clock.monotonic_ms() < self._peers_due_ms:
             return
-        for held in await self.peers.released_logs([held for held in self._logs if held.configuration.is_compacted]):
-            self._expiry_of(held).on_released(self._clock.now_ms())
+        for release in await self.peers.released_logs([held for held in self._logs if held.configuration.is_compacted]):
+            self._expiry_of(release.log).on_released(self._clock.now_ms(), was_blocked=release.was_blocked)
         self._peers_due_ms = self._clock.monotonic_ms() + self._configuration[LOG_CLEANER_BACKOFF_MS]
 
     async def _end_idle_processes(self) -> None:

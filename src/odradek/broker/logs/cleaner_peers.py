@@ -21,6 +21,7 @@ from typing import Final, Protocol, final
 
 from odradek.base.clock import Clock
 from odradek.base.quick_dataclass import dataclass
+from odradek.base.quick_tuple import NamedTuple
 from odradek.broker.logs.cleaner_progress import Progress, query_progress
 from odradek.broker.logs.peer_queries import KEYS_PER_REQUEST_MAX, NoReport
 from odradek.broker.quorum.broker_peers import BrokerPeers
@@ -52,6 +53,13 @@ class Readers(Protocol):
     def waits_for_groups(self, partition: Partition) -> bool: ...
 
     async def lowest_offset(self, partition: Partition) -> int: ...
+
+
+class Release(NamedTuple):
+    """`was_blocked` means that the bounds of the log's last compaction allowed no removal at all."""
+
+    log: Log
+    was_blocked: bool
 
 
 @dataclass(slots=True)
@@ -120,7 +128,7 @@ class CleanerPeers:
             log.warning("expired tombstones and transaction markers are kept for other replicas", extra=extra)
         state.withheld_count = withheld_count
 
-    async def released_logs(self, logs: Sequence[Log]) -> list[Log]:
+    async def released_logs(self, logs: Sequence[Log]) -> list[Release]:
         """Return the logs of which a compaction could now remove more than the last one did. `logs` are all compacted logs."""
         self._states = {held: self._states.get(held) or _LogState() for held in logs}
         watched = {}
@@ -135,11 +143,11 @@ class CleanerPeers:
                 state = watched[partition]
                 bounds = self._assess(partition, state, reports)
                 if state.withheld_count and bounds.exceeds(state.bounds):
-                    released.append(partition.log)
+                    released.append(Release(partition.log, was_blocked=not state.bounds.exceeds(KEEP_ALL)))
         for held, state in list(self._states.items()):
             if state.is_awaited and await self._is_released_by_groups(held, state):
                 state.is_awaited = False
-                released.append(held)
+                released.append(Release(held, was_blocked=False))
         return released
 
     async def _is_released_by_groups(self, held: Log, state: _LogState) -> bool:

@@ -9,8 +9,8 @@ therefore count towards `min.cleanable.dirty.ratio`. A batch counts only until t
 no repeated work.
 
 A compaction holds back the expired batches that a replica, a standby, a backup or a group still needs. They count again once they are
-released. Every compaction of a log could coincide with a backup's base, which holds back everything. So if the released batches alone
-exceed half of the ratio, the compaction is repeated, but only once. The other half is for the markers that those tombstones keep alive.
+released. A backup that builds a base *blocks* every removal, as does a replica that is down. A blocked compaction is repeated after the
+release, because the next one may be weeks away, and may be blocked too.
 """
 
 from __future__ import annotations
@@ -37,10 +37,10 @@ class TombstoneExpiry:
         # What compactions have stamped and could not remove yet, and when all of that has expired.
         self._expiring_bytes = 0
         self._expiry_ms = now_ms
-        # What the last compaction has held back, and whether that is enough to repeat it after the release.
+        # What the last compaction has held back.
         self._held_bytes = 0
-        self._is_worth_repeating = False
         self._is_released = False
+        self._is_repetition_due = False
         if log.first_dirty_offset is not None:
             clean_bytes = sum(segment.size for segment in log.segments if segment.base_offset < log.first_dirty_offset)
             expiring_bytes = clean_bytes // 2 if clean_bytes <= SMALL_LOG_BYTES else 0
@@ -52,23 +52,20 @@ class TombstoneExpiry:
         return expired_bytes + released_bytes
 
     def on_cleaned(self, end_offset: int, now_ms: int, statistics: CleaningStatistics) -> None:
-        configuration = self._log.configuration
-        horizon_ms = now_ms + configuration.delete_retention_ms
+        horizon_ms = now_ms + self._log.configuration.delete_retention_ms
         unexpired_bytes = self._expiring_bytes if now_ms < self._expiry_ms else 0
         self._expiring_bytes, self._expiry_ms = unexpired_bytes + statistics.expiring_bytes, horizon_ms
-        was_repetition = self._log.repeats_cleaning_until >= 0
-        tolerated_bytes = statistics.written_bytes * configuration.min_cleanable_dirty_ratio / 2
         self._held_bytes = statistics.held_bytes
-        self._is_worth_repeating = self._held_bytes > tolerated_bytes and not was_repetition
-        self._is_released = False
+        self._is_released = self._is_repetition_due = False
         if end_offset > self._log.repeats_cleaning_until:
             self._horizons_ms = [*(one for one in self._horizons_ms if one > horizon_ms), horizon_ms]
         if end_offset >= self._log.repeats_cleaning_until:
             self._log.repeats_cleaning_until = -1
 
-    def on_released(self, now_ms: int) -> None:
+    def on_released(self, now_ms: int, *, was_blocked: bool) -> None:
         """A compaction could now remove some of what the last one has held back."""
         self._is_released = True
+        self._is_repetition_due |= was_blocked
         self._horizons_ms = [*(horizon_ms for horizon_ms in self._horizons_ms if horizon_ms > now_ms), now_ms]
 
     def mark_dirty_if_due(self, now_ms: int) -> None:
@@ -76,7 +73,7 @@ class TombstoneExpiry:
         log = self._log
         is_due = self._horizons_ms and self._horizons_ms[-1] <= now_ms and log.configuration.max_compaction_lag_ms != LONG_MAX
         is_idle = first_dirty_offset_of(log) == log.log_end_offset
-        if (is_due and is_idle) or (self._is_released and self._is_worth_repeating):
+        if (is_due and is_idle) or self._is_repetition_due:
             self._horizons_ms = [one for one in self._horizons_ms if one > now_ms]
-            self._is_worth_repeating = False
+            self._is_repetition_due = False
             log.repeats_cleaning_until, log.first_dirty_offset = clean_offset_of(log), log.log_start_offset
