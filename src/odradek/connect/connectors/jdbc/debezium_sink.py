@@ -167,6 +167,7 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
         self._folds_case = "postgresql" in self.settings.connection_url.partition("//")[0] and not self.settings.quote_identifiers
         self._sink = JdbcSink(self.settings.for_jdbc_sink(), self.context)
         self._sink.creates_debezium_types = True
+        self._sink.key_mode_name = _JDBC_NAMES["pk.mode"]
         needed = frozenset(_PLACEHOLDER.findall(self._table_format)) - {"topic"}
         self._sources = TombstoneSources(needed) if needed and self._sink.settings.applies_deletes else None
         self._sink.infers_delete_tables = self._sources is not None

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from odradek.connect.databases.database import reason_of
 from odradek.connect.databases.library import sqlalchemy
 
 # PostgreSQL's classes: cardinality, data, constraints, fields that do not match the table, check options, limits, and a trigger's RAISE.
@@ -29,6 +30,11 @@ _MYSQL_ROW_CODES: Final = _MYSQL_VALUE_CODES | _MYSQL_CONSTRAINT_CODES | _MYSQL_
 
 def lacks_unique_index(error: Exception) -> bool:
     return isinstance(error, sqlalchemy.exc.DBAPIError) and getattr(error.orig, "sqlstate", None) == _NO_UNIQUE_INDEX
+
+
+def is_duplicate_key(error: Exception) -> bool:
+    reason = reason_of(error)
+    return reason.endswith("[23505]") or reason.startswith(("(1062,", "(1586,", "UNIQUE constraint failed"))
 
 
 def is_row_error(error: Exception) -> bool:

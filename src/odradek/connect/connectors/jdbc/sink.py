@@ -23,7 +23,7 @@ from odradek.connect.connectors.jdbc.copy_status import primary_key
 from odradek.connect.connectors.jdbc.foreign_keys import FOREIGN_KEY_REMEDY, ForeignKeys, is_violation
 from odradek.connect.connectors.jdbc.lost_digits import reject_changed_values
 from odradek.connect.connectors.jdbc.positions import PositionTable
-from odradek.connect.connectors.jdbc.row_errors import is_row_error, lacks_unique_index
+from odradek.connect.connectors.jdbc.row_errors import is_duplicate_key, is_row_error, lacks_unique_index
 from odradek.connect.connectors.jdbc.rows import Row, RowRules
 from odradek.connect.connectors.jdbc.settings import SINK_IGNORED, SINK_UNSUPPORTED, JdbcSinkSettings
 from odradek.connect.connectors.jdbc.statements import Statements
@@ -59,6 +59,8 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
     unsupported_settings: ClassVar[Mapping[str, Unsupported]] = SINK_UNSUPPORTED
     # Debezium's sink creates temporal and JSON columns for Debezium's types. Confluent's creates text columns for those that are text.
     creates_debezium_types = False
+    # The name of `pk.mode` in the connector's configuration.
+    key_mode_name = "pk.mode"
     # Whether the table of a delete may be a guess; see `TombstoneSources`.
     infers_delete_tables = False
     # Set if the rows are the changes of source tables.
@@ -200,8 +202,17 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
                 raise ConnectError(f"the database {self.database.shown} rejects the sink's writes: {reason_of(error)}") from error
             hint = migration or (SCHEMA_HINT if row.untyped and _is_about_value(error) else "")
             hint = FOREIGN_KEY_REMEDY if is_violation(error) and self.keeps_rows else hint
+            if is_duplicate_key(error) and self.settings.insert_mode.lower() == "insert":
+                hint = self._upsert_remedy(row)
             return f"{reason_of(error)}. {hint}" if hint else reason_of(error)
         return None
+
+    def _upsert_remedy(self, row: Row) -> str:
+        cause = "The record is an update" if row.change.operation == "u" else "The table already has the record's key"
+        return (
+            f"{cause}, but insert.mode=insert adds a row for each record. To keep one row for each key, set insert.mode=upsert and "
+            f"{self.key_mode_name}=record_key. To keep every record, remove the table's unique key"
+        )
 
     def _raise_if_passing(self, error: Exception) -> None:
         found = self.database.as_connect_error(error)
