@@ -97,6 +97,7 @@ def test_dead_letters_have_the_original_bytes_and_the_headers_of_kafka(worker: W
     trace = by_value[b"three"].pop("__connect.errors.exception.stacktrace")
     message = by_value[b"three"].pop("__connect.errors.exception.message")
     assert message in trace
+    assert by_value[b"three"].pop("__connect.errors.record.id") != by_value[b"2"]["__connect.errors.record.id"]
     assert by_value[b"three"] == {
         "h": "x",
         "__connect.errors.topic": "lenient",

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from unittest.mock import AsyncMock
 from uuid import UUID
 
 import pytest
@@ -31,7 +32,8 @@ def written_ids(topic_ids, *, denied, revision=2):
         return Answer(200, {"version": {"number": "9.0.0"}, "errors": False, "items": []})
 
     async def write(config, topic_id):
-        context = type("Context", (SinkRun,), {"topic_id": lambda self, partition: topic_id})(config)
+        methods = {"topic_id": lambda self, partition: topic_id, "recreation_count": AsyncMock(return_value=0)}
+        context = type("Context", (SinkRun,), methods)(config)
         sink = ElasticsearchSink(settings_from(ElasticsearchSink.settings_class, config), context)
         await sink.open()
         try:

@@ -119,9 +119,9 @@ def test_a_cluster_takes_keys_of_all_slots() -> None:
         assert client.dbsize() == 20
 
 
-def test_a_cluster_is_not_asked_for_transactions() -> None:
-    settings = settings_from(RedisSinkSettings, {"redis.cluster": "true", "redis.multiexec": "true", "redis.charset": "utf-12"})
-    assert asyncio.run(RedisSink.validate(settings)).keys() == {"redis.multiexec", "redis.charset"}
+def test_a_cluster_is_not_asked_for_replicas() -> None:
+    settings = settings_from(RedisSinkSettings, {"redis.cluster": "true", "redis.wait.replicas": "1", "redis.charset": "utf-12"})
+    assert asyncio.run(RedisSink.validate(settings)).keys() == {"redis.wait.replicas", "redis.charset"}
 
 
 def test_documents_and_samples_are_sent_as_redis_has_them() -> None:

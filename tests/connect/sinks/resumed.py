@@ -30,7 +30,7 @@ async def resumed(connector, config, records, report=None):
 
 
 async def read_positions(sink):
-    if (positions := sink.positions) is not None:
+    if (positions := sink.positions) is not None and positions.read is not None:
         found = await positions.read(slots := [positions.slot(partition) for partition in positions.runs])
         for slot in slots:
             positions.set(slot.partition, found.get(slot))

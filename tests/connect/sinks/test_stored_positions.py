@@ -1,8 +1,9 @@
 """A write that is interrupted at its worst point, or that comes from a replaced task, repeats no record."""
 
 import asyncio
-import sqlite3
-from contextlib import closing
+import os
+import shutil
+import time
 
 import pytest
 
@@ -10,8 +11,10 @@ from odradek.connect.connectors import file_positions
 from odradek.connect.connectors.files import FileSink
 from odradek.connect.connectors.jdbc.sink import JdbcSink
 from odradek.connect.connectors.s3.archive import Archive
+from odradek.connect.connectors.s3.bucket_watch import EXPIRY_S_MIN
 from odradek.connect.connectors.s3.sink import S3Sink
 from odradek.connect.core.sink_runs import committed_run, resume_offset, run_metadata
+from odradek.connect.plugin.errors import PositionLost
 from odradek.connect.plugin.positions import IfLost, PositionMoved, Run
 from tests.connect.sinks.differences import record
 from tests.connect.sinks.plain.targets import TARGETS, Servers
@@ -97,14 +100,98 @@ def test_a_batch_whose_append_was_interrupted_is_completed(tmp_path, monkeypatch
     assert sorted(target.numbers()) == [-2, -1] * has_neighbour + [0, 1, 2, 3]
 
 
-def test_a_position_is_discarded_if_the_file_has_lost_its_batch(tmp_path):
+def rotate(path, how):
+    rotated = path.with_name(f"{path.name}.1")
+    if how == "rename":
+        path.rename(rotated)
+    else:
+        rotated.write_bytes(path.read_bytes())
+        path.write_bytes(b"")
+    return rotated
+
+
+@pytest.mark.parametrize("how", ["rename", "copy"])
+@pytest.mark.parametrize("appended_bytes", [0, 10, 20])
+def test_a_rotation_after_a_crash_repeats_no_line(tmp_path, monkeypatch, how, appended_bytes):
     target = TARGETS["file"](Servers(tmp_path), "t")
-    write_resumed(FileSink, target.config, RECORDS[:2])
-    target.path.write_text("")
+
+    def crash(output, content):
+        output.write(content[:appended_bytes])
+        raise Crash
+
+    write_resumed(FileSink, target.config, RECORDS[:1])
+    with monkeypatch.context() as patch, pytest.raises(Crash):  # noqa: PT012
+        patch.setattr(file_positions, "append", crash)
+        write_resumed(FileSink, target.config, RECORDS[:3])
+    rotated = rotate(target.path, how)
+    write_resumed(FileSink, target.config, RECORDS)
+    target.path.write_bytes(rotated.read_bytes() + target.path.read_bytes())
+    assert target.numbers() == [0, 1, 2, 3]
+
+
+@pytest.mark.parametrize("how", ["rename", "copy"])
+def test_a_running_sink_follows_a_rotation(tmp_path, how):
+    target = TARGETS["file"](Servers(tmp_path), "t")
+
+    async def run():
+        async with resumed(FileSink, target.config, RECORDS) as sink:
+            await sink.write(RECORDS[:2])
+            rotate(target.path, how).unlink()
+            await sink.write(RECORDS[2:])
+            await sink.flush()
+
+    asyncio.run(run())
+    assert target.numbers() == [2, 3]
+
+
+@pytest.mark.parametrize("lost_bytes", [0, 3, 10, 20])
+def test_a_power_loss_before_the_sync_of_a_batch_loses_and_repeats_no_line(tmp_path, monkeypatch, lost_bytes):
+    target = TARGETS["file"](Servers(tmp_path), "t")
+    write_resumed(FileSink, target.config, RECORDS[:1])
+
+    def lose_power(descriptor):
+        os.ftruncate(descriptor, os.fstat(descriptor).st_size - lost_bytes)
+        raise Crash
+
+    with monkeypatch.context() as patch, pytest.raises(Crash):  # noqa: PT012
+        patch.setattr(os, "fsync", lose_power)
+        write_resumed(FileSink, target.config, RECORDS[:3])
     write_resumed(FileSink, target.config, RECORDS)
     assert target.numbers() == [0, 1, 2, 3]
-    with closing(sqlite3.connect(tmp_path / ".odradek/t.txt.positions")) as database:
-        assert database.execute("SELECT * FROM unfinished").fetchall() == []
+
+
+def test_a_file_that_is_restored_together_with_its_positions_fails_the_sink(tmp_path):
+    (tmp_path / "live").mkdir()
+    target = TARGETS["file"](Servers(tmp_path / "live"), "t")
+    write_resumed(FileSink, target.config, RECORDS[:2])
+    shutil.copytree(tmp_path / "live", tmp_path / "saved")
+
+    async def run():
+        async with resumed(FileSink, target.config, RECORDS) as sink:
+            await sink.write(RECORDS[2:])
+        shutil.copytree(tmp_path / "saved", tmp_path / "live", dirs_exist_ok=True)
+        async with resumed(FileSink, target.config, RECORDS) as successor:
+            successor.positions.runs = sink.positions.runs
+            await successor.flush()
+
+    with pytest.raises(PositionLost, match="restored"):
+        asyncio.run(run())
+
+
+def test_a_marker_that_a_lifecycle_rule_may_have_expired_does_not_fail_the_sink(tmp_path, monkeypatch):
+    target = TARGETS["s3"](Servers(tmp_path), "t")
+
+    async def run():
+        async with resumed(S3Sink, target.config | {"flush.size": "1"}, RECORDS) as sink:
+            await sink.write(RECORDS)
+            target.empty()
+            with pytest.raises(PositionLost, match="emptied"):
+                await sink.flush()
+            next_day_s = time.time() + EXPIRY_S_MIN + 1
+            monkeypatch.setattr(time, "time", lambda: next_day_s)
+            await sink.flush()
+
+    asyncio.run(run())
 
 
 def test_objects_that_the_clock_has_filed_are_written_to_the_same_folders_after_a_crash(tmp_path, monkeypatch):

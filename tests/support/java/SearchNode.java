@@ -30,6 +30,7 @@ public final class SearchNode extends Node {
         Settings settings = Settings.builder()
             .put("cluster.name", "odradek-tests")
             .put("path.home", directory)
+            .putList("path.repo", directory + "/snapshots")
             .put("discovery.type", "single-node")
             .put("network.host", "127.0.0.1")
             .put("http.port", "0")

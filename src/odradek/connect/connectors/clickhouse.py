@@ -4,13 +4,14 @@ Rows are sent as JSON over HTTP, after a check against the table's column types.
 `is_deleted` column of a ReplacingMergeTree, or a column named `__deleted`. Without one, the record fails.
 
 Each insert has a deduplication token, and its range of offsets is stored in a state table first. After a crash, the same rows are sent
-with the same token, and ClickHouse drops them if it has them.
+with the same token, and ClickHouse drops them if it has them. If it may have forgotten the token, the task fails.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+import time
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -22,6 +23,7 @@ from odradek.base.errors import OdradekError
 from odradek.base.identifiers import TopicPartition
 from odradek.connect.connectors.clickhouse_positions import Insert, PositionTable, inserts_in, note_of
 from odradek.connect.connectors.clickhouse_tables import TableDefinition, TableRows, definition_query
+from odradek.connect.connectors.clickhouse_window import DeduplicationWindows
 from odradek.connect.connectors.clickhouse_writer import SYNCHRONOUS, ClickHouseWriter, quoted
 from odradek.connect.connectors.clickhouse_writer import RefusedRows as RefusedRows
 from odradek.connect.connectors.http_server import tls_problems, tls_stores
@@ -30,8 +32,8 @@ from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.compatibility import Unsupported, each
 from odradek.connect.plugin.connector import SinkConnector
-from odradek.connect.plugin.errors import ConnectError
-from odradek.connect.plugin.positions import Move, PositionMoved, TargetPosition, TargetPositions, partition_of
+from odradek.connect.plugin.errors import ConnectError, PositionLost
+from odradek.connect.plugin.positions import LARGE_POLL_RECORDS, Move, PositionMoved, TargetPosition, TargetPositions, partition_of
 from odradek.connect.plugin.settings import Password, setting
 from odradek.connect.plugin.tls import TlsSettings
 
@@ -146,8 +148,9 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
         self._rows: dict[str, TableRows] = {}
         self._deletes = RecentDeletes()
         self._state = PositionTable(self._writer, settings, has_transforms=bool(self.context.config.get("transforms")))
+        self._windows = DeduplicationWindows(self._writer, settings.database)
         if settings.exactlyOnce is not False:
-            self.positions = TargetPositions(self._state.read, adopt=self._state.adopt)
+            self.positions = TargetPositions(self._state.read, adopt=self._state.adopt, poll_records_max=LARGE_POLL_RECORDS)
         # The stored positions whose rows have all been inserted.
         self._finished: dict[TopicPartition, TargetPosition] = {}
 
@@ -213,15 +216,35 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
         moves = []
         for partition, tables in groups.items():
             if positions.unfinished(next(iter(tables.values()))[0]) is None:
-                inserts = {table: _insert_of(positions.runs[partition].id, rows) for table, rows in tables.items()}
+                inserts = {table: await self._insert_of(positions.runs[partition].id, table, rows) for table, rows in tables.items()}
                 first, last = min(insert.first for insert in inserts.values()), max(insert.last for insert in inserts.values())
                 moves.append(positions.move(partition, first, last + 1, note_of(inserts)))
+            else:
+                await self._check_windows(positions, partition, tables)
         await self._store(positions, moves)
         for partition, tables in groups.items():
             self._finished.pop(partition, None)
             for table, rows in tables.items():
                 await self._finish_table(positions, partition, table, rows)
             self._finished[partition] = positions.stored[partition]
+
+    async def _insert_of(self, run_id: int, table: str, rows: Sequence[ConnectRecord]) -> Insert:
+        first, last = rows[0].offset or 0, rows[-1].offset or 0
+        block_count = await self._windows.recent_block_count(self._rows[table].table)
+        return Insert(first, last, f"{run_id}-{first}-{last}", int(time.time()), block_count)
+
+    async def _check_windows(self, positions: TargetPositions, partition: TopicPartition, tables: Collection[str]) -> None:
+        """Raises PositionLost if a repeat of the partition's started inserts could duplicate their rows."""
+        stored = positions.stored[partition]
+        for table, insert in inserts_in(stored.note).items():
+            if table in tables and await self._windows.may_have_forgotten(self._rows[table].table, insert):
+                command = f"odradek group reset-offsets {positions.group} --topic {partition.topic}:{partition.partition} --to-offset"
+                raise PositionLost(
+                    f"The sink was interrupted while it inserted the offsets {stored.offset} to {stored.end - 1} of {partition}, and the "
+                    f"deduplication window of the table {table} has passed since, so a retry could repeat them. Stop the connector. If "
+                    f"ClickHouse has all of those records, run `{command} {stored.end}`. Otherwise delete the ones that it has, and run "
+                    f"`{command} {stored.offset}`. Then resume it"
+                )
 
     async def _finish_table(self, positions: TargetPositions, partition: TopicPartition, table: str, rows: Sequence[ConnectRecord]) -> None:
         """Send the started insert, and then any later rows, which a split has left."""
@@ -232,7 +255,8 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
             await self._start_insert(positions, partition, table, later)
 
     async def _start_insert(self, positions: TargetPositions, partition: TopicPartition, table: str, rows: Sequence[ConnectRecord]) -> None:
-        stored, insert = positions.stored[partition], _insert_of(positions.runs[partition].id, rows)
+        stored = positions.stored[partition]
+        insert = await self._insert_of(positions.runs[partition].id, table, rows)
         note = note_of(inserts_in(stored.note) | {table: insert})
         await self._store(positions, [positions.move(partition, stored.offset, max(stored.end, insert.last + 1), note)])
         await self._send(table, rows, insert.token, partial(self._start_insert, positions, partition, table))
@@ -265,11 +289,6 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
             await insert_half(rows[half:])
         elif rejection is not None:
             await self.context.report(rows[0], rejection)
-
-
-def _insert_of(run_id: int, rows: Sequence[ConnectRecord]) -> Insert:
-    first, last = rows[0].offset or 0, rows[-1].offset or 0
-    return Insert(first, last, f"{run_id}-{first}-{last}")
 
 
 async def _exactness_problem(writer: ClickHouseWriter, settings: ClickHouseSettings, config: Mapping[str, str]) -> str | None:

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 # The Java connector's table has the first four columns. `state` has the whole position, and the offsets repeat it for a reader.
 _COLUMNS: Final = "(key String, minOffset Int64, maxOffset Int64, state String)"
 _WITHOUT_KEEPER: Final = ("KeeperMap is disabled", "Unknown table engine")
-_DENIED: Final = "ACCESS_DENIED"
+UNKNOWN: Final = -1
 # A statement must stay below the server's max_query_size of 256 KiB.
 _SLOTS_PER_STATEMENT_MAX: Final = 32
 _LATEST: Final = {"final": "1"}
@@ -35,6 +35,13 @@ class Insert(NamedTuple):
     first: int
     last: int
     token: str
+    # When it started, and how many blocks the table had got by then; see `clickhouse_window`.
+    time_s: int = UNKNOWN
+    block_count: int = UNKNOWN
+
+
+def is_denial(error: Exception) -> bool:
+    return "ACCESS_DENIED" in str(error) or "Not enough privileges" in str(error)
 
 
 def note_of(inserts: Mapping[str, Insert]) -> str:
@@ -123,7 +130,7 @@ class PositionTable:
             await self.create()
             await self._run(f"INSERT INTO {self._table} SELECT * FROM {self._table} WHERE 0", {})
         except (ConnectError, RetriableError) as error:
-            if _DENIED not in str(error) and "Not enough privileges" not in str(error):
+            if not is_denial(error):
                 raise
             return (
                 f"The sink stores its offsets in the table {self._table}, so that a crash repeats no row, but ClickHouse denies that: "

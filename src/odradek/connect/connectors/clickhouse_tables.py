@@ -62,7 +62,20 @@ class TableDefinition:
     columns: Mapping[str, Column]
     version: Column | None
     marker: Column | None
-    deduplicates: bool
+    engine: str
+
+    @property
+    def deduplicates(self) -> bool:
+        return _DEDUPLICATING.search(self.engine) is not None and _NO_WINDOW.search(self.engine) is None
+
+    @property
+    def needs_tokens(self) -> bool:
+        """Whether only its deduplication window drops a repeated insert."""
+        return self.deduplicates and "ReplacingMergeTree" not in self.engine.partition("(")[0]
+
+    @property
+    def is_replicated(self) -> bool:
+        return self.engine.startswith(("Replicated", "Shared"))
 
     @staticmethod
     def parse(name: str, content: bytes) -> TableDefinition:
@@ -74,8 +87,7 @@ class TableDefinition:
         declaration = (rows[0]["engine"] or "") if rows else ""
         engine = _REPLACING.match(declaration)
         version, marker = (columns.get(_unquoted(text)) for text in (engine.groups("") if engine else ("", "")))
-        deduplicates = _DEDUPLICATING.search(declaration) is not None and _NO_WINDOW.search(declaration) is None
-        return TableDefinition(name, columns, version, marker or columns.get(DELETED), deduplicates)
+        return TableDefinition(name, columns, version, marker or columns.get(DELETED), declaration)
 
     def column(self, field: str) -> Column | None:
         """The column of that name, or else the only one whose name differs just in case."""

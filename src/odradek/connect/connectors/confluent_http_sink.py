@@ -135,7 +135,7 @@ class ConfluentHttpSink(SinkConnector[ConfluentHttpSettings]):
         self._path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
         self._rows = ChangeRows(is_enabled=settings.decode_debezium_types)
         self._deletes = RecentDeletes()
-        self.positions = positions_of(settings, is_batching=settings.batch_max_size > 1)
+        self.positions = positions_of(settings, batch_size=settings.batch_max_size)
         self._reporter = Reporter(settings, self.context.connector)
         self._token = _token_of(settings) if settings.auth_type.upper() == "OAUTH2" else None
         self._server = HttpServer(

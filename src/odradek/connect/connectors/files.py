@@ -31,7 +31,7 @@ from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import STRING
 from odradek.connect.plugin.connector import SinkConnector, SourceConnector, SourceOffset, SourcePartition
 from odradek.connect.plugin.errors import ConnectError, ToleranceExceeded
-from odradek.connect.plugin.positions import IfLost, Slot, TargetPosition, TargetPositions
+from odradek.connect.plugin.positions import LARGE_POLL_RECORDS, IfLost, Slot, TargetPosition, TargetPositions
 from odradek.connect.plugin.settings import setting
 from odradek.connect.transforms.change_rows import ChangeRows, DecodingSettings
 
@@ -194,7 +194,7 @@ class _StandardInput:
 class FileSinkSettings(DecodingSettings):
     file: str | None = setting("Destination filename. If not specified, the standard output will be used", default=None)
     positions_enabled: bool = setting(
-        "Store the offsets in the folder .odradek next to a regular file, so that a crash of the worker repeats no line.", default=True
+        "Store the offsets in the folder .odradek next to a regular file, so that a crash or a power loss repeats no line.", default=True
     )
 
 
@@ -215,21 +215,28 @@ class FileSink(SinkConnector[FileSinkSettings]):
         self._rows = ChangeRows(is_enabled=self.settings.decode_debezium_types)
         file = self.settings.file
         try:
-            mode = "a" if _file_with_positions(self.settings) is None else "a+"
-            self._output = FileIO(sys.stdout.fileno(), "w", closefd=False) if file is None else FileIO(file, mode)
+            self._output = FileIO(sys.stdout.fileno(), "w", closefd=False) if file is None else FileIO(file, "a")
         except OSError as error:
             raise ConnectError(f"{file} cannot be written: {error.strerror}") from error
-        if self._output.readable():
-            self.positions = TargetPositions(self._read_positions, if_lost=IfLost.CONTINUE)
+        if _file_with_positions(self.settings) is not None:
+            self.positions = TargetPositions(self._read_positions, if_lost=IfLost.CONTINUE, poll_records_max=LARGE_POLL_RECORDS)
 
     def _opened_journal(self) -> FilePositions:
         assert self._output is not None, "it was opened"
         if self._journal is None:
-            self._journal = FilePositions(self.settings.file or "", self._output)
+            self._journal = FilePositions(self.settings.file or "")
+            # The journal follows rotations, and a second descriptor would keep a deleted file on the disk.
+            self._output.close()
         return self._journal
 
     async def _read_positions(self, slots: Collection[Slot]) -> Mapping[Slot, TargetPosition]:
-        return self._opened_journal().read(slots)
+        """Raises PositionLost."""
+        assert self.positions is not None, "it has this method"
+        found = self._opened_journal().read(slots)
+        for partition, run in self.positions.runs.items():
+            if self._opened_journal().has_lost(run):
+                raise self.positions.lost(f"{self.settings.file} had the records of {partition}, but it was restored or truncated")
+        return found
 
     async def write(self, records: Sequence[ConnectRecord]) -> None:
         assert self._output is not None, "it was opened"
@@ -240,18 +247,22 @@ class FileSink(SinkConnector[FileSinkSettings]):
             except UnicodeEncodeError:
                 await self.context.report(record, DataError("a string has an unpaired surrogate, which UTF-8 cannot encode"))
         if self.positions is not None and lines and (moves := self.positions.moves(records)):
-            self._opened_journal().write(b"".join(lines), moves)
+            journal = self._opened_journal()
+            journal.write(b"".join(lines), moves)
             self.positions.on_stored(moves)
+            for move in moves:
+                self.positions.mark(move.slot.partition, journal.id)
         else:
             append(self._output, b"".join(lines))
 
     async def flush(self) -> None:
         assert self._output is not None, "it was opened"
-        # Pipes and devices, such as /dev/stdout, cannot be synced.
-        if self.settings.file is not None and stat.S_ISREG(os.fstat(self._output.fileno()).st_mode):
-            await asyncio.to_thread(os.fsync, self._output.fileno())
         if self._journal is not None:
+            await self._read_positions(())
             self._journal.sync()
+        # Pipes and devices, such as /dev/stdout, cannot be synced.
+        elif self.settings.file is not None and stat.S_ISREG(os.fstat(self._output.fileno()).st_mode):
+            await asyncio.to_thread(os.fsync, self._output.fileno())
 
     async def close(self) -> None:
         if self._journal is not None:

@@ -141,7 +141,7 @@ class HttpSink(SinkConnector[HttpSinkSettings]):
         self._rows = ChangeRows(is_enabled=settings.decode_debezium_types)
         self._deletes = RecentDeletes()
         self._writer = HttpWriter(settings, framing)
-        self.positions = positions_of(settings, is_batching=framing.count_max > 1)
+        self.positions = positions_of(settings, batch_size=framing.count_max)
 
     async def close(self) -> None:
         """Close the connections."""

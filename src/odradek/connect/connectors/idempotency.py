@@ -12,8 +12,9 @@ from hashlib import blake2b
 from itertools import groupby
 from uuid import UUID, uuid4
 
+from odradek.config.client.consumer_settings import MAX_POLL_RECORDS
 from odradek.connect.data.record import ConnectRecord
-from odradek.connect.plugin.positions import TargetPositions, partition_of
+from odradek.connect.plugin.positions import LARGE_POLL_RECORDS, TargetPositions, partition_of
 from odradek.connect.plugin.settings import setting
 
 
@@ -24,8 +25,12 @@ class IdempotencySettings:
     )
 
 
-def positions_of(settings: IdempotencySettings, *, is_batching: bool) -> TargetPositions | None:
-    return TargetPositions(None, commits_batches=is_batching) if settings.idempotency_header else None
+def positions_of(settings: IdempotencySettings, *, batch_size: int) -> TargetPositions | None:
+    if not settings.idempotency_header:
+        return None
+    # A poll has at most as many requests as without batches, because a task can only stop between polls.
+    poll_records_max = min(batch_size * MAX_POLL_RECORDS.default, LARGE_POLL_RECORDS)
+    return TargetPositions(None, commits_batches=batch_size > 1, poll_records_max=poll_records_max)
 
 
 def by_partition[Part](

@@ -13,7 +13,7 @@ _DEFAULTS_BEFORE_2: Final[Mapping[str, Mapping[str, str]]] = {
     "ClickHouseSink": {"exactlyOnce": "false", "lossy.writes.enabled": "true"},
     "ConfluentHttpSink": {"behavior.on.null.values": "ignore", "idempotency.header": ""},
     "DebeziumJdbcSink": _JDBC,
-    "ElasticsearchSink": {"behavior.on.null.values": "fail", "topic.id.suffix.enabled": "false"},
+    "ElasticsearchSink": {"behavior.on.null.values": "fail", "topic.id.suffix.enabled": "false", "positions.enabled": "false"},
     "FileSink": {"positions.enabled": "false"},
     "HttpSink": {"idempotency.header": ""},
     "JdbcSink": _JDBC,

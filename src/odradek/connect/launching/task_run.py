@@ -44,6 +44,7 @@ from odradek.connect.tasks.source_task import Companion, SourceTask
 from odradek.connect.tasks.source_writing import Places, RepeatingWriting, SourceWriting
 from odradek.connect.tasks.topic_creation import TopicCreation, TopicRules
 from odradek.connect.tasks.transaction_access import transaction_denial
+from odradek.connect.tasks.uncommitted_letters import UncommittedLetters
 from odradek.security.acl import AclOperation
 from odradek.services.fencing import is_fenced_by_restore
 from odradek.services.upstream.source_groups.writer import GroupWriter
@@ -72,10 +73,11 @@ async def _run_task(plan: TaskPlan, host: Host, signals: Signals, rng: random.Ra
         settings = settings_from(SinkSettings, plan.config)
         if OWNER in plan.config and settings.letters_topic:
             await host.authorize(AclOperation.WRITE, settings.letters_topic)
-        letters = DeadLetters(settings, plan.client, error_redactor(connector, plan.config, plan.providers))
+        uncommitted = UncommittedLetters(plan.id.connector, settings.letters_topic, plan.client, host)
+        letters = DeadLetters(settings, plan.client, error_redactor(connector, plan.config, plan.providers), uncommitted)
         try:
             errors = RecordErrors(ErrorRules.of(settings), letters, rng, signals.pause_s, host.on_dropped, _confirmation(plan, host))
-            task = SinkTask(plan, settings, intake_of(plan.config, plan.defaults), errors, host, signals)
+            task = SinkTask(plan, settings, intake_of(plan.config, plan.defaults), errors, host, signals, uncommitted)
             await task.run(connector(own, task))
         finally:
             await letters.close()

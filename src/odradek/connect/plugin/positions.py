@@ -5,6 +5,8 @@ positions, and raises `PositionMoved` otherwise. That fences a replaced task, an
 
 A target with transactions stores the position in the transaction of the records. Any other target stores a batch's range first, as a
 position with an `end`. After a crash, the task passes exactly that range to `write` again, and the target recognizes the repeat.
+
+A target whose position does not show a loss of data has a mark in `Run.target`. The sink compares it in `flush`, and raises `lost`.
 """
 
 from __future__ import annotations
@@ -12,14 +14,16 @@ from __future__ import annotations
 import json
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from enum import Enum, auto
-from typing import TYPE_CHECKING, NamedTuple, final
+from typing import TYPE_CHECKING, Final, NamedTuple, final
 
 from odradek.base.identifiers import TopicPartition
 from odradek.connect.data.record import ConnectRecord
-from odradek.connect.plugin.errors import RetriableError
+from odradek.connect.plugin.errors import PositionLost, RetriableError
 
 if TYPE_CHECKING:
     from odradek.client.history.core.position import LogPosition
+
+LARGE_POLL_RECORDS: Final = 5_000
 
 
 class Run(NamedTuple):
@@ -31,6 +35,8 @@ class Run(NamedTuple):
     stored: int = 0
     # For a target without positions: the end of the last batch that may have been sent.
     end: int = 0
+    # The sink's mark of the target that has the records, such as a hash of an index's UUID. It is 0 until the first write.
+    target: int = 0
 
 
 class IfLost(Enum):
@@ -99,8 +105,13 @@ class TargetPositions:
         if_lost: IfLost = IfLost.FAIL,
         adopt: AdoptPosition | None = None,
         commits_batches: bool = False,
+        poll_records_max: int | None = None,
     ) -> None:
-        """`read` is None if the target can store nothing. With `commits_batches`, the consumer group stores each batch's range."""
+        """`read` is None if the target can store nothing. With `commits_batches`, the consumer group stores each batch's range.
+
+        Storing a position costs the same for any number of records, so `poll_records_max` can raise the default of `max.poll.records`.
+        """
+        self.poll_records_max = poll_records_max
         self.read = read
         self.if_lost = if_lost
         self.adopt = adopt
@@ -109,6 +120,8 @@ class TargetPositions:
         self.stored: dict[TopicPartition, TargetPosition] = {}
         # Each reaches to the last record that the sink has received.
         self.histories: dict[TopicPartition, LogPosition] = {}
+        # The names for the commands in an error's remedy.
+        self.connector = self.group = ""
 
     def slot(self, partition: TopicPartition) -> Slot | None:
         run = self.runs.get(partition)
@@ -120,8 +133,8 @@ class TargetPositions:
         return position is not None and (record.offset or 0) < position.offset
 
     def unwritten(self, records: Sequence[ConnectRecord]) -> Sequence[ConnectRecord]:
-        firsts = {(record.original_topic, record.original_partition): record for record in reversed(records)}
-        if not any(map(self.is_written, firsts.values())):
+        firsts = last_records(reversed(records))
+        if not any(map(self.is_written, firsts)):
             return records
         return [record for record in records if not self.is_written(record)]
 
@@ -132,8 +145,7 @@ class TargetPositions:
 
     def moves(self, records: Iterable[ConnectRecord]) -> list[Move]:
         """Move past these records."""
-        last_offsets = {(record.original_topic, record.original_partition): record.offset for record in records}
-        ends = {TopicPartition(topic, index or 0): (offset or 0) + 1 for (topic, index), offset in last_offsets.items()}
+        ends = {partition_of(record): (record.offset or 0) + 1 for record in last_records(records)}
         return [self.move(partition, end) for partition, end in sorted(ends.items()) if partition in self.runs]
 
     def move(self, partition: TopicPartition, offset: int, end: int = 0, note: str = "") -> Move:
@@ -152,6 +164,17 @@ class TargetPositions:
         else:
             self.stored[partition] = position
 
+    def mark(self, partition: TopicPartition, target: int) -> None:
+        """The next commit stores it."""
+        self.runs[partition] = self.runs[partition]._replace(target=target)
+
+    def lost(self, finding: str) -> PositionLost:
+        """The error for a target that has lost records."""
+        return PositionLost(
+            f"{finding}. Stop the connector. To write the topics again, run `odradek connect offsets {self.connector} --reset`. To "
+            f"continue with the next record, run `odradek group reset-offsets {self.group} --all-topics --to-current`. Then resume it"
+        )
+
     def forget(self, partition: TopicPartition) -> None:
         for by_partition in (self.runs, self.stored, self.histories):
             by_partition.pop(partition, None)
@@ -160,6 +183,11 @@ class TargetPositions:
 def partition_of(record: ConnectRecord) -> TopicPartition:
     """The partition that a record was read from, whatever a transformation has made of its topic."""
     return TopicPartition(record.original_topic, record.original_partition or 0)
+
+
+def last_records(records: Iterable[ConnectRecord]) -> Iterable[ConnectRecord]:
+    """The last record of each partition."""
+    return {(record.original_topic, record.original_partition): record for record in records}.values()
 
 
 def check_expected(moves: Iterable[Move], found: Mapping[Slot, TargetPosition]) -> None:

@@ -10,15 +10,19 @@ import logging
 from collections.abc import Collection, Mapping
 from typing import Final, final
 
-from odradek.base.identifiers import ZERO_UUID
+from odradek.base.identifiers import ZERO_UUID, Uuid
 from odradek.client import Admin, ClientError, OffsetAndMetadata, TopicPartition
+from odradek.connect.core.offset_entries import entries, partition_of
 from odradek.connect.core.sink_positions import SinkPosition, position_key, stored_positions
+from odradek.connect.plugin.errors import RetriableError
 from odradek.connect.store.errors import StoreFailed
 from odradek.connect.tasks.host import Host, TaskPlan
 
 log = logging.getLogger("odradek.connect")
 
 _STORE_S_MAX: Final = 5.0
+# The entry that lists the ids which a topic has had. A reset keeps it, because the target keeps the former topics' records.
+_TOPIC_IDS: Final = "topic_ids"
 
 
 @final
@@ -27,6 +31,9 @@ class PositionBackup:
         self._plan, self._host, self._group = plan, host, group
         self._stored = stored_positions(plan.offsets)
         self._unstored: dict[TopicPartition, SinkPosition] = {}
+        self._ids_at_start = {
+            partition.topic: copy.topic_id for partition, copy in self._stored.items() if copy.topic_id != ZERO_UUID.hex()
+        }
 
     async def on_assigned(
         self, partitions: Collection[TopicPartition], committed: Mapping[TopicPartition, OffsetAndMetadata]
@@ -88,6 +95,19 @@ class PositionBackup:
             return
         self._stored |= positions
         self._unstored = {partition: copy for partition, copy in self._unstored.items() if positions.get(partition) != copy}
+
+    async def recreation_count(self, topic: str, topic_id: Uuid) -> int:
+        """How many topics of this name the connector has read before the one with this id. Raises RetriableError."""
+        try:
+            entry = entries((await self._host.owned_offsets()).values(), _TOPIC_IDS).get(topic, {})
+            stored_ids: list[str] = entry.get("ids", "").split()
+            former_ids = stored_ids or self._ids_at_start.get(topic, "").split()
+            ids = list(dict.fromkeys([*former_ids, topic_id.hex()]))
+            if ids != stored_ids:
+                await self._host.store_offsets([(partition_of(_TOPIC_IDS, topic), {"ids": " ".join(ids)})])
+        except StoreFailed as error:
+            raise RetriableError(f"the sink cannot store the id of the topic {topic}: {error}") from error
+        return ids.index(topic_id.hex())
 
     def on_revoked(self, partitions: Collection[TopicPartition]) -> None:
         """A late retry must not overwrite the copies of the next owner."""

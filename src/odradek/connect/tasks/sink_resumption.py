@@ -20,7 +20,7 @@ from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.history.core.position import LogPosition
 from odradek.connect.core.sink_runs import RUN_ID_BITS, committed_run, resume_offset, run_metadata, without_run
 from odradek.connect.data.target_differences import Difference, report_difference
-from odradek.connect.plugin.errors import PositionLost, RetriableError
+from odradek.connect.plugin.errors import RetriableError
 from odradek.connect.plugin.positions import IfLost, Run, Slot, TargetPosition, TargetPositions
 from odradek.connect.tasks.host import TaskPlan
 
@@ -45,7 +45,8 @@ class SinkResumption:
     def __init__(
         self, plan: TaskPlan, group: str, positions: TargetPositions, consumer: Consumer, history: ConsumerHistory, commit: Commit
     ) -> None:
-        self._plan, self._group, self._positions, self._commit = plan, group, positions, commit
+        self._plan, self._positions, self._commit = plan, positions, commit
+        positions.connector, positions.group = plan.id.connector, group
         self._consumer, self._history = consumer, history
         # The partitions whose position must be read from the target, with the position up to which their writes have succeeded.
         self._unread: dict[TopicPartition, LogPosition] = {}
@@ -244,12 +245,9 @@ class SinkResumption:
         run = self._positions.runs[partition]
         offset = resume_offset(run, handled.offset, None if position is None else position.offset, self._positions.if_lost)
         if offset is None:
-            name = self._plan.id.connector
-            raise PositionLost(
+            raise self._positions.lost(
                 f"The target had the records of {partition} before offset {run.stored}, but it has lost the sink's position: it was "
-                f"emptied, restored or replaced. Stop the connector. To write the topics again, run `odradek connect offsets {name} "
-                f"--reset`. If the target still has the records, run `odradek group reset-offsets {self._group} --all-topics "
-                "--to-current`. Then resume it"
+                "emptied, restored or replaced"
             )
         if offset < handled.offset:
             details = {"task": str(self._plan.id), "partition": str(partition), "first_offset": offset}

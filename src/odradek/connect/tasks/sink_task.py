@@ -51,6 +51,7 @@ from odradek.connect.tasks.sink_inputs import SinkInputs
 from odradek.connect.tasks.sink_resumption import SinkResumption, report_divergence
 from odradek.connect.tasks.sink_substitutes import SinkSubstitutes
 from odradek.connect.tasks.stall import Stall
+from odradek.connect.tasks.uncommitted_letters import UncommittedLetters
 from odradek.connect.tasks.upgrades import KeptEncodings
 from odradek.security.acl import AclOperation
 from odradek.services.cluster_role import is_lossless_between
@@ -94,7 +95,16 @@ class Intake(Protocol):
 class SinkTask:
     """`run` covers the task's whole lifecycle. The object is also the connector's `SinkContext`."""
 
-    def __init__(self, plan: TaskPlan, settings: SinkSettings, intake: Intake, errors: RecordErrors, host: Host, signals: Signals) -> None:
+    def __init__(
+        self,
+        plan: TaskPlan,
+        settings: SinkSettings,
+        intake: Intake,
+        errors: RecordErrors,
+        host: Host,
+        signals: Signals,
+        letters: UncommittedLetters | None = None,
+    ) -> None:
         self.connector = plan.id.connector
         self.task = plan.id.task
         self.config = plan.config
@@ -103,6 +113,7 @@ class SinkTask:
         self._settings = settings
         self._intake = intake
         self._errors = errors
+        self._letters = letters
         self._host = host
         # Records that a transformation removed, which are reported once per batch.
         self._filtered = 0
@@ -161,13 +172,16 @@ class SinkTask:
             self._differences.keeps_rows = sink.copies_tables or sink.keeps_rows
             if sink.copies_tables:
                 settings.setdefault("metadata.max.age.ms", str(COPY_METADATA_AGE_MS))
+            # A plugin may use the attribute's name for something else.
+            positions = sink.positions if isinstance(sink.positions, TargetPositions) else None
+            if positions is not None and positions.poll_records_max is not None:
+                settings.setdefault("max.poll.records", str(positions.poll_records_max))
             self._sets_fetch_wait = not {"fetch.max.wait.ms", "fetch.min.bytes"} & settings.keys()
             self._consumer = consumer = Consumer(settings=settings)
             self._history = consumer.track_history()
-            # A plugin may use the attribute's name for something else.
-            if isinstance(sink.positions, TargetPositions):
+            if positions is not None:
                 group = settings["group.id"]
-                self._resumption = SinkResumption(self._plan, group, sink.positions, consumer, self._history, self._commit_offsets)
+                self._resumption = SinkResumption(self._plan, group, positions, consumer, self._history, self._commit_offsets)
             await consumer.start()
             try:
                 if self._differences.keeps_rows:
@@ -525,6 +539,10 @@ class SinkTask:
         """The id of the topic from which the current records of this partition were read; ZERO_UUID if it is unknown."""
         return self._history.position(partition, 0).topic_id if partition in self._consumer.assignment else ZERO_UUID
 
+    async def recreation_count(self, topic: str, topic_id: Uuid) -> int:
+        """See `PositionBackup`."""
+        return await self._backup.recreation_count(topic, topic_id)
+
     def rewind(self, offsets: Mapping[TopicPartition, int]) -> None:
         self._rewound.update(offsets)
 
@@ -588,6 +606,8 @@ class SinkTask:
             self._committed |= offsets
             await self._backup.on_committed(commits, topic_ids)
             await self._differences.on_committed(offsets)
+            if self._letters is not None:
+                await self._letters.on_committed(offsets)
 
     def _metadata(self, partition: TopicPartition, offset: int) -> str:
         findings = self._completeness.metadata(partition) if self._completeness else ""
@@ -605,6 +625,8 @@ class SinkTask:
             self._consumer.seek(partition, expired.offset)
         self._resumed.update(offsets)
         self._differences.on_assigned(partitions, offsets)
+        if self._letters is not None:
+            await self._letters.on_assigned(partitions)
         if self._completeness is not None:
             await self._completeness.on_assigned(partitions, offsets)
         for partition, committed in offsets.items():

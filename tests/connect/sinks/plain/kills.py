@@ -11,7 +11,7 @@ import sys
 import tempfile
 import time
 from collections import Counter
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from itertools import count
 from pathlib import Path
 
@@ -69,10 +69,10 @@ class Round:
 
     def play(self, kills):
         """Return the difference of each target that has one."""
-        with Producer(self._kafka.bootstrap) as self._producer:
+        with Producer(self._kafka.bootstrap) as self._producer, ExitStack() as resources:
             self._start_worker()
             try:
-                self._create_sinks()
+                self._create_sinks(resources)
                 for _ in range(kills):
                     self._write_until_a_sink_is_busy()
                     self._worker.stop()
@@ -89,12 +89,14 @@ class Round:
     def _start_worker(self):
         self._worker.start(self._rng.choice((300, 60_000)))
 
-    def _create_sinks(self):
+    def _create_sinks(self, resources):
+        self._connectors = {}
         for target in self._targets.values():
             self._kafka.create_topic(target.name, partitions=PARTITIONS)
-            config = {"topics": target.name, **target.config, **self._settings}
-            response = self._worker.http.put(f"/connectors/{target.name}/config", json=config)
-            assert response.is_success, response.text
+            self._connectors[target] = target.create_sink(self._kafka, self._worker.http, self._settings, resources)
+
+    def _failures(self, target):
+        return self._worker.failures(self._connectors[target])
 
     def _send(self, record_count):
         for _ in range(record_count):
@@ -112,7 +114,7 @@ class Round:
         """Return right after a write, once one of the sinks has written a record of this worker's lifetime."""
         watched, first = self._rng.choice(list(self._targets.values())), len(self._sent)
         self._send(PARTITIONS * watched.batch_size)
-        wait_until(lambda: max(watched.numbers(), default=0) > first or self._worker.failures(watched.name), timeout_s=SETTLE_S)
+        wait_until(lambda: max(watched.numbers(), default=0) > first or self._failures(watched), timeout_s=SETTLE_S)
         for _ in range(self._rng.randint(1, 4)):
             self._foreign.append(-len(self._foreign) - 1)
             for target in self._targets.values():
@@ -131,7 +133,7 @@ class Round:
         deadline_s, differences = time.monotonic() + SETTLE_S, {}
         for kind, target in self._targets.items():
             while (difference := self._difference(target)) and time.monotonic() < deadline_s:
-                if failures := self._worker.failures(target.name):
+                if failures := self._failures(target):
                     difference["failures"] = failures
                 if failures or not (target.is_keyed or "missing" in difference):
                     break

@@ -4,20 +4,28 @@ A record's value is `{"id": NUMBER}`. A target reads its numbers back with the s
 """
 
 import json
+import shutil
 import sqlite3
+import tempfile
 import threading
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from functools import cached_property
 
 import httpx
 import psycopg
+import pyarrow
 import pymysql
-from redis import Redis
+from pyiceberg.catalog.sql import SqlCatalog
+from pyiceberg.exceptions import CommitFailedException, NoSuchTableError
+from redis import Redis, RedisCluster
 
 from tests.connect import clickhouse_engine
 from tests.connect.scripted_http import Answer, ScriptedServer
+from tests.sql.runtime.followed.comparison import Command
 from tests.support import database_server, managed_mysql, redis_server, search_node
 from tests.support.database_server import DatabaseServer
+from tests.support.odradek_node import free_port
+from tests.support.polling import wait_until
 
 POSITIONS = "odradek_sink_positions"
 
@@ -50,6 +58,19 @@ class Servers(ExitStack):
         return self.enter_context(redis_server.RedisServer("--appendonly", "no"))
 
     @cached_property
+    def redis_cluster(self):
+        """Two nodes, each with half of the slots."""
+        bus_ports = free_port(), free_port()
+        options = "--appendonly", "no", "--cluster-enabled", "yes", "--cluster-port"
+        nodes = [self.enter_context(redis_server.RedisServer(*options, str(port))) for port in bus_ports]
+        clients = [self.enter_context(Redis.from_url(node.url, decode_responses=True)) for node in nodes]
+        clients[0].execute_command("CLUSTER", "ADDSLOTSRANGE", 0, 8191)
+        clients[1].execute_command("CLUSTER", "ADDSLOTSRANGE", 8192, 16383)
+        clients[0].execute_command("CLUSTER", "MEET", "127.0.0.1", nodes[1].port, bus_ports[1])
+        wait_until(lambda: all("cluster_state:ok" in str(client.execute_command("CLUSTER", "INFO")) for client in clients))
+        return nodes[0]
+
+    @cached_property
     def clickhouse(self):
         return self._client(self.enter_context(clickhouse_engine.clickhouse()))
 
@@ -76,6 +97,12 @@ class Target:
     @staticmethod
     def missing_reason():
         return None
+
+    def create_sink(self, kafka, worker, settings, resources):
+        """Return the connector's name. `worker` is an HTTP client, and `resources` ends with the round."""
+        response = worker.put(f"/connectors/{self.name}/config", json={"topics": self.name, **self.config, **settings})
+        assert response.is_success, response.text
+        return self.name
 
 
 class Table(Target):
@@ -214,6 +241,9 @@ class RedisStream(Target):
     def lose_positions(self):
         self.client.delete(*self._position_keys())
 
+    def empty(self):
+        self.client.flushdb()
+
 
 class RedisHashes(RedisStream):
     is_keyed = True
@@ -228,6 +258,19 @@ class RedisHashes(RedisStream):
 
     def add(self, number):
         self.client.hset(f"{self.name}:{number}", "id", number)
+
+
+class ClusterStream(RedisStream):
+    def __init__(self, servers, name):
+        Target.__init__(self, servers, name)
+        self.config = {"connector.class": "redis-sink", "redis.uri": servers.redis_cluster.url, "redis.cluster": "true"}
+        self.client = servers.enter_context(RedisCluster.from_url(servers.redis_cluster.url))
+
+
+class ClusterHashes(RedisHashes, ClusterStream):
+    def numbers(self):
+        values = (self.client.hget(key, "id") for key in self.client.scan_iter(f"{self.name}:*", count=1_000))
+        return [int(value) for value in values if value is not None]
 
 
 class ClickHouse(Target):
@@ -266,6 +309,15 @@ class File(Target):
         with self.path.open("a") as file:
             file.write(f'{{"id": {number}}}\n')
 
+    def back_up(self):
+        self._saved = self.path.read_bytes()
+
+    def restore(self):
+        self.path.write_bytes(self._saved)
+
+    def empty(self):
+        self.path.write_bytes(b"")
+
 
 class Bucket(Target):
     batch_size = 5
@@ -283,6 +335,16 @@ class Bucket(Target):
         (self.folder / "partition=0").mkdir(parents=True, exist_ok=True)
         (self.folder / "other").write_text(f'{{"id": {number}}}\n')
         (self.folder / "other").rename(self.folder / f"partition=0/other{number}.json")
+
+    def back_up(self):
+        shutil.copytree(self.folder.parent, self.servers.directory / f"saved_{self.name}")
+
+    def restore(self):
+        self.empty()
+        (self.servers.directory / f"saved_{self.name}").rename(self.folder.parent)
+
+    def empty(self):
+        self.folder.parent.rename(tempfile.mkdtemp(dir=self.servers.directory))
 
 
 class TimedBucket(Bucket):
@@ -312,6 +374,18 @@ class Index(Target):
     def add(self, number):
         self.servers.search.put(f"/{self.name}/_doc/{number}", json={"id": number}).raise_for_status()
 
+    def back_up(self):
+        self._repository = f"/_snapshot/{self.name}"
+        self.servers.search.put(self._repository, json={"type": "fs", "settings": {"location": self.name}}).raise_for_status()
+        self.servers.search.put(f"{self._repository}/saved?wait_for_completion=true", json={"indices": self.name}).raise_for_status()
+
+    def restore(self):
+        self.servers.search.post(f"/{self.name}/_close").raise_for_status()
+        self.servers.search.post(f"{self._repository}/saved/_restore?wait_for_completion=true").raise_for_status()
+
+    def empty(self):
+        self.servers.search.delete(f"/{self.name}")
+
 
 class IndexOfEvents(Index):
     is_keyed = False
@@ -319,6 +393,58 @@ class IndexOfEvents(Index):
     def __init__(self, servers, name):
         super().__init__(servers, name)
         self.config["key.ignore"] = "true"
+
+
+class Iceberg(Target):
+    """Only CREATE SINK runs this connector, so a SQL server keeps a view of the topic."""
+
+    is_keyed = True
+
+    def __init__(self, servers, name):
+        super().__init__(servers, name)
+        self._directory = servers.directory / name
+        self._directory.mkdir()
+        self._catalog = SqlCatalog(
+            "odradek", uri=f"sqlite:///{self._directory}/catalog.db?timeout=300", warehouse=f"file://{self._directory}"
+        )
+
+    def create_sink(self, kafka, worker, settings, resources):
+        services = "-b", kafka.bootstrap, f"--registry={kafka.registry_url}", f"--connect={worker.base_url}"
+        server = Command(str(self._directory), ["sql", "serve", *services, f"--service-id={self.name}"], ("port", "postgres-port"))
+        server.start()
+        resources.callback(server.stop)
+        formats = "KEY_FORMAT = 'KAFKA', VALUE_FORMAT = 'JSON'"
+        statements = (
+            f"CREATE TABLE latest (k text PRIMARY KEY, id int) WITH (KAFKA_TOPIC = '{self.name}', {formats})",
+            f"CREATE MATERIALIZED VIEW {self.name}_view AS SELECT k, id FROM latest",
+            f"CREATE SINK {self.name} FROM {self.name}_view INTO 'iceberg://{self._directory}'",
+        )
+
+        def connect():
+            with suppress(psycopg.OperationalError):
+                return psycopg.connect(host="127.0.0.1", port=server.ports["postgres-port"], user="tester", autocommit=True)
+
+        with wait_until(connect, "the SQL server", timeout_s=120) as connection:
+            for statement in statements:
+                connection.execute(statement)
+        wait_until(self._table, "the Iceberg table", timeout_s=120)
+        return next(name for name in worker.get("/connectors").json() if name.startswith(self.name))
+
+    def _table(self):
+        with suppress(NoSuchTableError):
+            return self._catalog.load_table(("default", f"{self.name}_view"))
+
+    def numbers(self):
+        return self._table().scan().to_arrow()["id"].to_pylist()
+
+    def add(self, number):
+        def append():
+            with suppress(CommitFailedException):
+                table = self._table()
+                table.append(pyarrow.Table.from_pylist([{"k": str(number), "id": number}], table.schema().as_arrow()))
+                return True
+
+        wait_until(append, "the neighbour's commit")
 
 
 class Webhook(Target):
@@ -367,6 +493,8 @@ class BatchingConfluentWebhook(ConfluentWebhook):
 TARGETS = {
     "postgres": Postgres, "postgres18": LatestPostgres, "mariadb": MariaDb, "mysql": MySql, "sqlite": Sqlite, "upsert": KeyedPostgres,
     "debezium": DebeziumPostgres, "debezium_upsert": KeyedDebeziumPostgres, "redis": RedisStream, "redis_hashes": RedisHashes,
+    "redis_cluster": ClusterStream, "redis_cluster_hashes": ClusterHashes,
     "clickhouse": ClickHouse, "file": File, "s3": Bucket, "s3_timed": TimedBucket, "search": Index, "search_events": IndexOfEvents,
+    "iceberg": Iceberg,
     "http": Webhook, "http_batches": BatchingWebhook, "confluent_http": ConfluentWebhook, "confluent_batches": BatchingConfluentWebhook,
 }  # fmt: skip

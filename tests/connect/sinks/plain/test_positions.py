@@ -4,6 +4,7 @@ import re
 import shlex
 import subprocess
 import sys
+import time
 from itertools import count
 
 import pytest
@@ -12,8 +13,13 @@ from odradek.base.identifiers import TopicPartition
 from odradek.client import OffsetAndMetadata
 from odradek.client.blocking import Admin, Consumer, Producer
 from odradek.client.history.core.position import LogPosition
+from odradek.connect.connectors.clickhouse_positions import Insert, note_of
+from odradek.connect.connectors.clickhouse_writer import literal
+from odradek.connect.connectors.http_server import HttpServer, Response
 from odradek.connect.core.configs import connector_record
 from odradek.connect.core.sink_runs import committed_run, run_metadata, without_run
+from odradek.connect.plugin.positions import TargetPosition
+from odradek.connect.tasks.uncommitted_letters import ID_HEADER
 from tests.connect.sinks.plain.targets import POSITIONS, TARGETS, Servers
 from tests.connect.worker_server import WorkerServer
 from tests.support.polling import eventually, wait_until
@@ -114,7 +120,9 @@ def sink(request, broker, worker, servers):
     worker(f"DELETE /connectors/{made.name}")
 
 
-@kinds("postgres redis file http_batches", "s3_timed postgres18 mariadb mysql sqlite debezium clickhouse http confluent_batches")
+@kinds(
+    "postgres redis file http_batches", "redis_cluster s3_timed postgres18 mariadb mysql sqlite debezium clickhouse http confluent_batches"
+)
 def test_a_crash_before_the_commit_repeats_nothing(sink):
     sink.create({"consumer.override.max.poll.records": "3"})
     sink.write_and_lose_the_commit()
@@ -230,7 +238,135 @@ def test_a_sink_whose_target_has_lost_its_position_fails_until_a_remedy_is_follo
     assert sink.numbers_at(3) == numbers
 
 
-@kinds("redis_hashes")
+@kinds("", "redis redis_cluster s3 s3_timed search")
+@pytest.mark.parametrize("is_running", [False, True])
+def test_a_sink_whose_target_was_emptied_fails_until_its_offsets_are_reset(sink, is_running):
+    sink.create()
+    sink.send(*range(5))
+    sink.numbers_at(5)
+    if not is_running:
+        sink.stop()
+    sink.target.empty()
+    sink.resume()
+    reset, _ = re.findall(r"`(odradek [^`]*)`", sink.failure().partition("\n")[0])
+    sink.stop()
+    sink.run(reset)
+    sink.resume()
+    assert sink.numbers_at(5) == list(range(5))
+
+
+@kinds("file", "s3 search")
+def test_a_sink_that_cannot_tell_what_its_restored_target_lacks_fails_until_a_remedy_is_followed(sink):
+    sink.create()
+    sink.send(*range(5))
+    sink.numbers_at(5)
+    sink.target.back_up()
+    sink.send(*range(5, 10))
+    sink.numbers_at(10)
+    sink.target.restore()
+    finding = sink.failure().partition("\n")[0]
+    assert re.search("restored|emptied", finding)
+    sink.stop()
+    sink.run(re.findall(r"`(odradek [^`]*)`", finding)[1])
+    sink.send(*range(10, 15))
+    sink.resume()
+    assert sink.numbers_at(15) == [*range(5), *range(10, 15)]
+
+
+@kinds("", "redis_cluster")
+def test_a_stream_in_another_slot_than_its_offsets_fails_with_the_key_that_joins_them(sink):
+    route = {"transforms": "r", "transforms.r.type": "RegexRouter", "transforms.r.regex": ".*", "transforms.r.replacement": "other"}
+    sink.create(route)
+    sink.send(0)
+    key = re.search(r"as in (\S+)\. ", sink.failure())[1]
+    sink.create(route | {"redis.key": key})
+    eventually(lambda: sink.target.client.xlen(key.replace("${topic}", "other")), 1)
+
+
+@kinds("", "clickhouse")
+@pytest.mark.parametrize("is_inserted", [False, True])
+def test_an_insert_that_clickhouse_may_have_forgotten_fails_until_a_remedy_is_followed(sink, is_inserted):
+    sink.target.sql(f"ALTER TABLE {sink.name} MODIFY SETTING non_replicated_deduplication_window = 5")
+    sink.create()
+    sink.write_and_lose_the_commit()
+    # The state after a crash during the insert of 2 to 4.
+    is_own = f"startsWith(key, '{sink.name}-')"
+    state = sink.target.sql(f"SELECT state FROM odradek_connect_state FINAL WHERE {is_own} FORMAT TSVRaw")
+    note = note_of({sink.name: Insert(2, 4, "token", int(time.time()), block_count=2)})
+    started = literal(TargetPosition.parse(state)._replace(offset=2, end=5, note=note).text)
+    sink.target.sql(f"ALTER TABLE odradek_connect_state UPDATE state = {started} WHERE {is_own} SETTINGS mutations_sync = 1")
+    if not is_inserted:
+        sink.target.sql(f"ALTER TABLE {sink.name} DELETE WHERE id >= 2 SETTINGS mutations_sync = 1")
+    for number in range(-6, 0):
+        sink.target.add(number)
+    sink.resume()
+    skip, repeat = re.findall(r"`(odradek [^`]*)`", sink.failure().partition("\n")[0])
+    sink.stop()
+    sink.run(skip if is_inserted else repeat)
+    sink.send(5)
+    sink.resume()
+    assert sink.numbers_at(6) == list(range(-6, 6))
+
+
+@kinds("", "search search_events")
+@pytest.mark.parametrize("is_reset", [False, True])
+def test_an_existing_connector_that_cannot_change_the_mapping_writes_a_recreated_topic(sink, is_reset, monkeypatch):
+    ask = HttpServer.ask
+
+    async def deny_mappings(server, method, path, *arguments, **options):
+        return Response(403, b"", {}) if path.endswith("/_mapping") else await ask(server, method, path, *arguments, **options)
+
+    monkeypatch.setattr(HttpServer, "ask", deny_mappings)
+    sink.create({"topic.id.suffix.enabled": "false", "tasks.isolation": "thread"})
+    sink.send(0, 1)
+    sink.numbers_at(2)
+    sink.stop()
+    with Admin(sink.kafka.bootstrap) as admin:
+        admin.delete_topics([sink.name]).single()
+    if is_reset:
+        assert sink.worker(f"DELETE /connectors/{sink.name}/offsets")[0] == 200
+    sink.kafka.create_topic(sink.name).send({"id": 7}, key="1")
+    sink.resume()
+    assert sink.numbers_at(1) == ([0, 7] if sink.target.is_keyed else [0, 1, 7])
+
+
+@kinds("file")
+def test_a_redelivered_record_reaches_the_dlq_once_and_again_after_a_reset(sink):
+    dlq = sink.kafka.create_topic(f"{sink.name}_dlq", partitions=2)
+    settings = {
+        "errors.deadletterqueue.topic.name": dlq.name,
+        "value.converter": "JsonConverter",
+        "value.converter.schemas.enable": "false",
+    }
+    for _ in range(2):
+        sink.topic.send(b"not JSON")
+    # The task fails after the first record's write to the DLQ, so it cannot commit that.
+    sink.create(settings)
+    sink.failure()
+    sink.create(settings | {"errors.tolerance": "all"})
+    sink.numbers_at(2)
+    sink.stop()
+    ids = [record.headers[ID_HEADER] for record in dlq.records(at_least=2)]
+    assert len(ids) == len(set(ids)) == 2
+    sink.worker(f"DELETE /connectors/{sink.name}/offsets")
+    sink.resume()
+    assert sorted(record.headers[ID_HEADER] for record in dlq.records(at_least=4)) == sorted(ids * 2)
+
+
+@kinds("sqlite", "debezium mariadb")
+def test_a_duplicate_key_in_insert_mode_fails_with_the_settings_that_update_the_row(sink):
+    sink.target.sql(f"CREATE UNIQUE INDEX once ON {sink.name} (id)")
+    sink.create()
+    for operation in "cu":
+        event = {"op": operation, "before": None, "after": {"id": 1}, "source": {"connector": "postgresql"}}
+        sink.topic.send(event if sink.target.connector == "debezium-jdbc-sink" else event["after"], key={"id": 1})
+    failure = sink.failure().partition("\n")[0]
+    assert ("The record is an update" in failure) == (sink.target.connector == "debezium-jdbc-sink")
+    sink.create(dict(re.findall(r"([\w.]+)=(upsert|record_key)", failure)))
+    assert sink.numbers_at(2) == [1]
+
+
+@kinds("redis_hashes", "redis_cluster_hashes")
 def test_an_emptied_redis_gets_its_keys_again(sink):
     sink.create()
     sink.send(0, 1)

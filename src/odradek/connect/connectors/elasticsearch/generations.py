@@ -1,8 +1,9 @@
 """Keeps the versions of documents increasing, and IDs made of offsets unique, when a topic is recreated and its offsets restart at 0.
 
 A version is an offset plus a multiple of `OFFSETS_PER_GENERATION`. The `_meta` of the index's mapping stores that multiple and the id of
-each topic. It grows when an id changes. Tasks that race compute the same result. If the sink may not read or change the
-mapping, IDs end with the topic's id instead.
+each topic. It grows when an id changes. Tasks that race compute the same result. The worker's offset store counts the
+recreations too, for a sink that may not read or change the mapping. That count is lost with the connector's name, so the IDs of a new
+connector then end with the topic's id.
 """
 
 from __future__ import annotations
@@ -22,6 +23,8 @@ class TopicIds(Protocol):
     """The context of a running task."""
 
     def topic_id(self, partition: TopicPartition) -> Uuid: ...
+
+    async def recreation_count(self, topic: str, topic_id: Uuid) -> int: ...
 
 
 class Generation(NamedTuple):

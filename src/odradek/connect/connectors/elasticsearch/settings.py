@@ -38,10 +38,13 @@ class ElasticsearchSettings(DecodingSettings, TlsSettings):
     key_ignore: bool = setting("Use topic+partition+offset as the document ID instead of the record key.", default=False, importance=HIGH)
     topic_key_ignore: tuple[str, ...] = setting("Topics whose keys are ignored even if key.ignore is false.", default=())
     topic_id_suffix_enabled: bool = setting(
-        "If the user may not read or change the index's mapping, append the topic's id to IDs that are made of offsets, so that a "
-        "recreated topic overwrites no document. Connectors from before release 0.8 have false.",
+        "If the user may not read or change the index's mapping, append the topic's id to IDs that are made of offsets, so that they "
+        "differ from those of another connector's former topic. Connectors from before release 0.8 have false.",
         default=True,
         importance=LOW,
+    )
+    positions_enabled: bool = setting(
+        "Store the index's UUID with the offsets, and fail if the index is deleted, recreated or restored.", default=True, importance=LOW
     )
     schema_ignore: bool = setting("Use dynamic mapping instead of deriving the mapping from the record schema.", default=False)
     topic_schema_ignore: tuple[str, ...] = setting("Topics whose schemas are ignored even if schema.ignore is false.", default=())

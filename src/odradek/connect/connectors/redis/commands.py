@@ -42,6 +42,11 @@ class Layout:
     charset: str = "utf-8"
     ttl_s: int = -1
 
+    @property
+    def is_idempotent(self) -> bool:
+        """Whether repeating a record changes nothing."""
+        return self.command in ("SET", "HSET", "JSONSET", "SADD", "ZADD")
+
 
 def commands_of(record: ConnectRecord, layout: Layout) -> list[Command]:
     """Return the commands for a record, in order. A tombstone has none if the data type does not support deletion.

@@ -1,7 +1,8 @@
 """Writes topics to Redis, with the configuration of `com.redis.kafka.connect.RedisSinkConnector`.
 
 A batch and its offsets are written in one Redis transaction, so each record is applied exactly once, even after a crash. A Redis Cluster
-has no such transactions. There, a crash can repeat the entries of a stream or a list.
+has transactions only within a hash slot. There, the offsets share the slot of the topic's stream or list, and a script writes both. A
+command that can be repeated needs no transaction, so its offsets follow the batch.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, ClassVar, Final, final
 
 from odradek.base.errors import OdradekError
+from odradek.base.identifiers import TopicPartition
 from odradek.connect.connectors.redis.commands import APPENDING, COMMAND_BY_TYPE, COMMANDS, TOPIC, Command, Layout, commands_of
 from odradek.connect.connectors.redis.positions import PositionKeys
 from odradek.connect.connectors.redis.server import (
@@ -42,8 +44,8 @@ _KEY_TYPES: Final = {
     "TSADD": b"TSDB-TYPE",
 }  # fmt: skip
 _CHECK_TIMEOUT_S: Final = 15
-# Repeating these changes nothing.
-_IDEMPOTENT: Final = ("SET", "HSET", "JSONSET", "SADD", "ZADD")
+# Other clients wait for a transaction, which takes Redis a few milliseconds at this size.
+_POLL_RECORDS_MAX: Final = 2_000
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -60,17 +62,9 @@ class RedisSinkSettings(DecodingSettings, RedisServerSettings):
     redis_separator: str = setting("The separator between the prefix and the record key.", default=":")
     redis_key_ttl: int = setting("The time to live of keys in seconds; -1 disables expiry.", default=-1, minimum=-1)
     redis_charset: str = setting("The character encoding of strings.", default="UTF-8")
-    redis_multiexec: bool | None = setting(
-        "Write each batch and its offsets in one transaction, so that a crash repeats no record. It is true by default, except in a "
-        "Redis Cluster.",
-        default=None,
-    )
+    redis_multiexec: bool = setting("Store the offsets with each batch, so that a crash repeats no record.", default=True)
     redis_wait_replicas: int = setting("The number of replicas that must acknowledge a batch.", default=0, minimum=0)
     redis_wait_timeout: int = setting("How long to wait for the replicas, in milliseconds.", default=1_000, minimum=0)
-
-    @property
-    def has_transactions(self) -> bool:
-        return not self.is_cluster if self.redis_multiexec is None else self.redis_multiexec
 
 
 @final
@@ -89,8 +83,6 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
             "".encode(settings.redis_charset)
         except LookupError as error:
             problems["redis.charset"] = str(error)
-        if settings.is_cluster and settings.redis_multiexec:
-            problems["redis.multiexec"] = "a Redis Cluster has no transactions over several keys"
         if settings.is_cluster and settings.redis_wait_replicas:
             problems["redis.wait.replicas"] = "a Redis Cluster has no common replicas to wait for"
         return problems
@@ -98,11 +90,11 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
     @classmethod
     async def check_target(cls, settings: RedisSinkSettings, config: Mapping[str, str]) -> Mapping[str, str]:
         """Check that the user may store the sink's offsets. The task reports a server that cannot be reached."""
-        if not settings.has_transactions:
+        if not settings.redis_multiexec:
             return {}
         writer = RedisWriter(replace(settings, redis_timeout=min(settings.redis_timeout, _CHECK_TIMEOUT_S)), config)
         try:
-            problem = await PositionKeys(writer, config.get("name", "")).missing_permission()
+            problem = await PositionKeys(writer, config.get("name", ""), layout_of(settings, config)).missing_permission()
         except OdradekError:
             return {}
         finally:
@@ -123,9 +115,11 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
         self._rows = ChangeRows(is_enabled=self.settings.decode_debezium_types)
         self._deletes = RecentDeletes()
         self._writer = RedisWriter(self.settings, self.context.config)
-        self._keys = PositionKeys(self._writer, self.context.connector)
-        if self.settings.has_transactions:
-            self.positions = TargetPositions(self._keys.read, if_lost=_if_lost(self._layout), adopt=self._keys.adopt)
+        self._keys = PositionKeys(self._writer, self.context.connector, self._layout)
+        if self.settings.redis_multiexec:
+            self.positions = TargetPositions(
+                self._keys.read, if_lost=_if_lost(self._layout), adopt=self._keys.adopt, poll_records_max=_POLL_RECORDS_MAX
+            )
         await self._writer.call("PING")
 
     async def close(self) -> None:
@@ -134,23 +128,35 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
             await self._writer.close()
 
     async def write(self, records: Sequence[ConnectRecord]) -> None:
-        """Send the commands for all records in one pipeline."""
+        """Send the commands for all records in one pipeline, or in a cluster those for each partition in one script."""
+        if self.positions is None or not self.positions.runs or not self._keys.needs_scripts:
+            await self._write_batch(records)
+            return
+        by_partition: dict[TopicPartition, list[ConnectRecord]] = {}
+        for record in records:
+            by_partition.setdefault(partition_of(record), []).append(record)
+        for batch in by_partition.values():
+            await self._write_batch(batch)
+
+    async def _write_batch(self, records: Sequence[ConnectRecord]) -> None:
         positions = self.positions
         # A retry stores them even if no record is new, so that its WAIT covers what the replicas have not acknowledged yet.
         moves = [] if positions is None else positions.moves(records)
         records = records if positions is None else positions.unwritten(records)
-        async with self._writer.batch(is_atomic=self.settings.has_transactions) as batch:
-            if moves:
-                await self._keys.watch(batch, moves)
-            writes = await self._writes(records, checks_types=bool(moves))
-            results = await batch.send([*(command for _, command in writes), *self._keys.commands(moves)])
+        writes = await self._writes(records, checks_types=bool(moves))
+        commands = [command for _, command in writes]
+        if moves:
+            results = await self._keys.write(commands, moves)
+        else:
+            async with self._writer.batch(is_atomic=self.settings.redis_multiexec) as batch:
+                results = await batch.send(commands)
         if positions is not None:
             positions.on_stored(moves)
         # Several commands of one record can fail.
-        rejected = {id(record): (record, one) for (record, _), one in zip(writes, results, strict=False) if isinstance(one, Exception)}
+        rejected = {id(record): (record, one) for (record, _), one in zip(writes, results, strict=True) if isinstance(one, Exception)}
         await self._report(list(rejected.values()), moves)
         await self._mark_checked(moves)
-        if self.settings.redis_wait_replicas and results:
+        if self.settings.redis_wait_replicas and (results or moves):
             await self._wait()
 
     async def _writes(self, records: Sequence[ConnectRecord], *, checks_types: bool) -> list[tuple[ConnectRecord, Command]]:
@@ -223,7 +229,7 @@ def _if_lost(layout: Layout) -> IfLost:
     """Redis loses a position when it evicts the key, or restarts without persistence. Writing expired keys again would revive them."""
     if layout.ttl_s > 0:
         return IfLost.CONTINUE
-    return IfLost.REPLAY if layout.command in _IDEMPOTENT else IfLost.FAIL
+    return IfLost.REPLAY if layout.is_idempotent else IfLost.FAIL
 
 
 def layout_of(settings: RedisSinkSettings, config: Mapping[str, str]) -> Layout:

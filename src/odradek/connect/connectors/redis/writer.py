@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from typing import Any, Final, final
+from urllib.parse import urlsplit
 
 from odradek.changes.row_text import encode_json
 from odradek.connect.connectors.redis.commands import Command, hash_commands
@@ -39,19 +40,20 @@ class RedisWriter:
 
     def __init__(self, settings: RedisServerSettings, config: Mapping[str, str]) -> None:
         self.client = redis_client(settings, config)
-        self._is_cluster = settings.is_cluster
+        self.is_cluster = settings.is_cluster
+        self.user = settings.redis_username or urlsplit(settings.redis_uri).username or "default"
         self._has_scripts: bool | None = None
 
     async def close(self) -> None:
         await self.client.aclose()
 
-    async def call(self, *command: bytes | str | int) -> Any:
+    async def call(self, *command: bytes | str | int | float) -> Any:
         return await answered(self.client.execute_command(*command))
 
     @asynccontextmanager
     async def batch(self, *, is_atomic: bool) -> AsyncIterator[Batch]:
         """A cluster has no transactions over several keys, so its batches are never atomic."""
-        is_atomic = is_atomic and not self._is_cluster
+        is_atomic = is_atomic and not self.is_cluster
         async with self.client.pipeline(transaction=is_atomic) as pipeline:
             yield Batch(self.client, pipeline, is_atomic=is_atomic)
 
@@ -70,7 +72,7 @@ class RedisWriter:
         no bytes, and a user may lack EVAL. Then each hash has separate commands.
         """
         removed_json = encode_json(removed)
-        if self._is_cluster:
+        if self.is_cluster:
             return [("EVAL", _REPLACE_IN_HASH, 1, key, removed_json, *map(raw, fields)) for key, fields in zip(keys, hashes, strict=True)]
         if not is_binary and await self._can_run_scripts():
             return [("EVAL", _REPLACE_IN_HASHES, len(keys), *keys, removed_json, encode_json(hashes))]

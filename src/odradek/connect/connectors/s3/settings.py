@@ -96,8 +96,8 @@ class S3Settings(ByteArraySettings):
         importance=LOW,
     )
     positions_enabled: bool = setting(
-        "If the wall clock rotates or files objects, store each object's offsets in TOPICS.DIR/_odradek_positions first, so that a crash "
-        "repeats no record.",
+        "Store the sink's progress in TOPICS.DIR/_odradek_positions, so that a crash repeats no record, and an emptied bucket fails the "
+        "task.",
         default=True,
         importance=LOW,
     )

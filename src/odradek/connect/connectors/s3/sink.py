@@ -24,6 +24,7 @@ from odradek.base.errors import SettingError
 from odradek.base.identifiers import TopicPartition
 from odradek.connect.connectors.s3.archive import Archive, Part
 from odradek.connect.connectors.s3.assumed_role import assume_role_arguments
+from odradek.connect.connectors.s3.bucket_watch import BucketWatch
 from odradek.connect.connectors.s3.folders import Folders
 from odradek.connect.connectors.s3.formats import ObjectFormat, format_named
 from odradek.connect.connectors.s3.positions import PositionObjects
@@ -116,10 +117,13 @@ class S3Sink(SinkConnector[S3Settings]):
         # The values come last, so that a reader who finds them also finds their keys and headers.
         self._outputs.append(("", output_format(settings.format_class), lambda record: record))
         self._folders = Folders(self.settings, lambda: int(time.time() * 1_000))
-        if settings.positions_enabled and self._folders.uses_clock:
-            self._position_objects = PositionObjects(settings)
-            # A lifecycle rule may expire the positions together with the other objects.
-            self.positions = TargetPositions(self._position_objects.read, if_lost=IfLost.CONTINUE)
+        self._position_objects = PositionObjects(settings)
+        self._stores_ranges = settings.positions_enabled and self._folders.uses_clock
+        # A lifecycle rule may expire the positions together with the other objects.
+        positions = TargetPositions(self._position_objects.read if self._stores_ranges else None, if_lost=IfLost.CONTINUE)
+        self._watch = BucketWatch(self._position_objects, positions)
+        if settings.positions_enabled:
+            self.positions = positions
         # Transformations can route several topics to one, and then only the original topic makes an object's name unique.
         config = self.context.config
         self._has_several_topics = bool(config.get("topics.regex")) or "," in config.get("topics", "")
@@ -147,6 +151,7 @@ class S3Sink(SinkConnector[S3Settings]):
         for place in [place for place, known in self._partitions.items() if known.is_stored]:
             await self._write(place)
         await self._write_overdue()
+        await self._watch.mark_new_runs()
         self._handled.clear()
 
     async def _accept(self, record: ConnectRecord, place: TopicPartition) -> None:
@@ -174,6 +179,7 @@ class S3Sink(SinkConnector[S3Settings]):
     async def flush(self) -> None:
         """Upload the objects that are due by wall-clock time. Other records stay buffered, and their offsets are not committed."""
         await self._write_overdue()
+        await self._watch.check()
 
     def safe_offsets(self, offsets: Mapping[TopicPartition, int]) -> Mapping[TopicPartition, int]:
         """Limit each offset to the first buffered record."""
@@ -188,7 +194,7 @@ class S3Sink(SinkConnector[S3Settings]):
     async def _keep(self, record: ConnectRecord, place: TopicPartition) -> None:
         if record.offset is None and self.context.is_dlq_retry:
             raise DataError("an object's name needs the record's offset: set errors.deadletterqueue.context.headers.enable=true")
-        repeated = None if self.positions is None else self.positions.unfinished(record)
+        repeated = self.positions.unfinished(record) if self._stores_ranges and self.positions is not None else None
         time_ms = self._folders.time_ms(record)
         if repeated is not None and self.settings.timestamp_extractor.lower() == "wallclock":
             time_ms = _stored_time_ms(repeated, record.offset or 0)
@@ -211,7 +217,7 @@ class S3Sink(SinkConnector[S3Settings]):
         known.folders.setdefault((record.topic, folder), []).append(prepared)
         known.count += 1
         known.last_offset = record.offset or 0
-        if folder != known.last_folder and self.positions is not None:
+        if folder != known.last_folder and self._stores_ranges:
             known.times.append((known.last_offset, time_ms))
             known.last_folder = folder
 
@@ -222,7 +228,7 @@ class S3Sink(SinkConnector[S3Settings]):
 
     async def _write(self, place: TopicPartition) -> None:
         known = self._partitions[place]
-        if self.positions is not None and place in self.positions.runs and not known.is_stored:
+        if self._stores_ranges and self.positions is not None and place in self.positions.runs and not known.is_stored:
             move = self.positions.move(place, known.first_offset, known.last_offset + 1, json.dumps(known.times))
             await self._position_objects.store(move)
             self.positions.on_stored([move])
@@ -234,6 +240,7 @@ class S3Sink(SinkConnector[S3Settings]):
             path = "/".join(filter(None, path.split("/")))
             await asyncio.to_thread(self._upload, path, rows)
         del self._partitions[place]
+        self._watch.on_written(place)
 
     def _upload(self, stem: str, rows: Sequence[Sequence[ConnectRecord]]) -> None:
         parts = []
