@@ -1,10 +1,12 @@
 """AlterUserScramCredentials: sets and deletes users' SCRAM credentials (KIP-554, `ScramControlManager`).
 
 The changes for one user are atomic. The controller receives only salted passwords. One request may set a credential for each mechanism;
-Kafka rejects that as a duplicate, although its documentation shows it.
+Kafka rejects that as a duplicate, although its documentation shows it. Kafka also keeps a deleted user's delegation tokens.
 """
 
 from __future__ import annotations
+
+from collections.abc import Mapping
 
 from odradek.base.decision import Decision
 from odradek.base.error_codes import ErrorCode
@@ -12,7 +14,11 @@ from odradek.controller.refusal import Refusal
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.record_codec import MetadataRecord
 from odradek.metadata.scram import ScramKey
-from odradek.protocol.internal_records.metadata import RemoveUserScramCredentialRecord, UserScramCredentialRecord
+from odradek.protocol.internal_records.metadata import (
+    RemoveDelegationTokenRecord,
+    RemoveUserScramCredentialRecord,
+    UserScramCredentialRecord,
+)
 from odradek.protocol.messages.alter_user_scram_credentials import (
     AlterUserScramCredentialsRequest,
     AlterUserScramCredentialsResponse,
@@ -20,9 +26,11 @@ from odradek.protocol.messages.alter_user_scram_credentials import (
     ScramCredentialDeletion,
     ScramCredentialUpsertion,
 )
+from odradek.security.acl import USER_PREFIX
 from odradek.security.sasl.scram_credential import ITERATIONS_MAX, ITERATIONS_MIN, MECHANISM_BY_NUMBER, credential_of
 
 Change = ScramCredentialDeletion | ScramCredentialUpsertion
+CredentialRecord = UserScramCredentialRecord | RemoveUserScramCredentialRecord
 
 TWICE = Refusal(ErrorCode.DUPLICATE_RESOURCE, "A user credential cannot be altered twice in the same request")
 
@@ -33,7 +41,7 @@ def decide_alter_user_scram_credentials(
     """Return the records, and one result for each user."""
     changes: list[Change] = [*request.deletions, *request.upsertions]
     refusals: dict[str, Refusal] = {}
-    records: dict[ScramKey, UserScramCredentialRecord | RemoveUserScramCredentialRecord] = {}
+    records: dict[ScramKey, CredentialRecord] = {}
     for change in changes:
         if change.name in refusals:
             continue
@@ -52,10 +60,23 @@ def decide_alter_user_scram_credentials(
             if found is None
             else AlterUserScramCredentialsResult(user, error_code=found.code, error_message=found.message)
         )
+    accepted = {key: record for key, record in records.items() if key.user not in refusals}
     return Decision(
-        records=[record for key, record in records.items() if key.user not in refusals],
+        records=[*accepted.values(), *_token_removals(image, accepted)],
         response=AlterUserScramCredentialsResponse(results=results),
     )
+
+
+def _token_removals(image: MetadataImage, changes: Mapping[ScramKey, CredentialRecord]) -> list[RemoveDelegationTokenRecord]:
+    """For the tokens that a user who loses its last credential owns, or has requested for others."""
+
+    def has_credential(key: ScramKey) -> bool:
+        return isinstance(changes[key], UserScramCredentialRecord) if key in changes else key in image.scram.credentials
+
+    users = {key.user for key in changes}
+    deleted = {USER_PREFIX + user for user in users if not any(has_credential(ScramKey(number, user)) for number in MECHANISM_BY_NUMBER)}
+    tokens = image.delegation_tokens.tokens.values()
+    return [RemoveDelegationTokenRecord(token_id=token.token_id) for token in tokens if deleted & {token.owner, token.requester}]
 
 
 def _refusal(image: MetadataImage, change: Change) -> Refusal | None:
@@ -74,7 +95,7 @@ def _refusal(image: MetadataImage, change: Change) -> Refusal | None:
     return None
 
 
-def _record(change: Change) -> UserScramCredentialRecord | RemoveUserScramCredentialRecord:
+def _record(change: Change) -> CredentialRecord:
     if isinstance(change, ScramCredentialDeletion):
         return RemoveUserScramCredentialRecord(name=change.name, mechanism=change.mechanism)
     kept = credential_of(MECHANISM_BY_NUMBER[change.mechanism], change.salted_password, change.salt, change.iterations)

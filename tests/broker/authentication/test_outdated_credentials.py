@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from odradek.broker.authentication import sasl_gate
-from odradek.client import Admin, NewTopic, TopicPartition
+from odradek.client import Admin, NewTopic, ScramMechanism, TopicPartition
 from odradek.protocol.messages.fetch import FetchPartition, FetchRequest, FetchTopic
 from odradek.security.sasl.plain import PlainExchange
 from tests.broker.authentication.secured_node import addresses, jaas
@@ -59,6 +59,30 @@ def test_expired_delegation_token_loses_an_open_connection(at, caplog):
                 await bearer.describe_cluster()
                 await anna.tokens.expire(token.hmac)
                 await until_closed(caplog, "delegation token of User:anna")
+
+    asyncio.run(scenario())
+
+
+def test_deleted_user_loses_its_delegation_tokens_and_their_connections(at, caplog):
+    login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "SCRAM-SHA-512", "sasl.username": "dora", "sasl.password": "old"}
+
+    async def scenario():
+        async with Admin(at["PLAINTEXT"]) as admin, admin_of(at["SASL_PLAINTEXT"], "anna") as anna:
+            await admin.users.set_password("dora", "old", mechanism=list(ScramMechanism))
+            await until(admin.users.list, accept=lambda users: len(users.get("dora", ())) == 2)
+            kept = await anna.tokens.create(renewers=["User:dora"])
+            async with Admin(at["SASL_PLAINTEXT"], login) as dora:
+                token = await dora.tokens.create(renewers=["User:anna"])
+                await dora.tokens.create(owner="User:anna")
+            await admin.users.delete_password("dora", ScramMechanism.SHA_256)
+            await until(admin.users.list, accept=lambda users: len(users["dora"]) == 1)
+            assert len(await anna.tokens.list()) == 3
+
+            async with bearer_of(at["SASL_PLAINTEXT"], token) as bearer:
+                await bearer.describe_cluster()
+                await admin.users.delete_password("dora", ScramMechanism.SHA_512)
+                await until_closed(caplog, "delegation token of User:dora")
+            assert [one.token_id for one in await anna.tokens.list()] == [kept.token_id]
 
     asyncio.run(scenario())
 
