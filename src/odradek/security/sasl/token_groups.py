@@ -6,9 +6,14 @@ more than 200, and a client of Okta or Keycloak can omit the scope that adds the
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
+from typing import Final
 
 from odradek.security.roles import UNKNOWN_GROUPS, Groups
+
+# A claim that is one string with such a character may be one group, or several that the provider has joined.
+_LIST_SYNTAX: Final = re.compile(r"[\s,;|\[]")
 
 
 def groups_in(claims: Mapping[str, object], claim_name: str) -> Groups:
@@ -20,7 +25,8 @@ def groups_in(claims: Mapping[str, object], claim_name: str) -> Groups:
     names = {name for name in listed if isinstance(name, str)}
     # Keycloak writes a group's path by default, as in `/finance`.
     names |= {name.removeprefix("/") for name in names}
-    is_whole = all(isinstance(name, str) for name in listed) and not _has_more_groups(claims, claim_name)
+    is_joined = isinstance(value, str) and _LIST_SYNTAX.search(value) is not None
+    is_whole = all(isinstance(name, str) for name in listed) and not is_joined and not _has_more_groups(claims, claim_name)
     return frozenset(names) if is_whole else UNKNOWN_GROUPS | names
 
 
