@@ -10,6 +10,7 @@ import yaml
 from confluent_kafka.admin import AdminClient
 
 from odradek.client import AclFilter, AclOperation, BrokerError, NewTopic, Permission, ResourceKind
+from odradek.client.admin.core import identity_calls
 from odradek.client.blocking import Admin, Producer
 from odradek.security.roles import existence, membership
 from odradek.web.access.access import basic_authorization
@@ -218,6 +219,27 @@ def test_revoked_user_loses_its_roles_and_keeps_their_denials(node, odradek):
 
     assert "ends the membership in the role temps" in odradek("user revoke eve --yes")
     assert readable(node, token("eve", groups=[])) == set()
+
+
+def test_tools_reject_a_denial_that_a_broker_would_store_and_ignore(node, odradek, tmp_path, monkeypatch):
+    """The node accepts the ACL, and reports no groups, as Apache Kafka does."""
+    monkeypatch.setattr(identity_calls, "groups_in_text", lambda text: None)
+    denial = {"principal": "Group:temps", "topic": "news", "operations": ["Read"], "permission": "deny"}
+    (tmp_path / "teams").mkdir()
+    (tmp_path / "teams/teams.yaml").write_text(yaml.safe_dump({"acls": [denial], "topics": {"later": {"partitions": 1}}}))
+    script = f"--bootstrap-server {node.bootstrap} --command-config {tmp_path / 'admin.properties'}"
+
+    outputs = [
+        odradek("acl create --deny --principal Group:temps --read news --yes", 1),
+        odradek(f"apply {tmp_path / 'teams'} --yes --connect none", 2),
+        str(run_line(f"odradek kafka-acls {script} --add --deny-principal Group:temps --operation Read --topic news")),
+    ]
+
+    assert all("would ignore a deny ACL for Group:temps" in output for output in outputs), outputs
+    assert not node.admin.acls.list()
+    assert "later" not in node.admin.describe_topics(None).topics
+    odradek("acl create --deny --user ann --read news --yes")
+    odradek("acl create --principal Group:temps --read news --yes")
 
 
 def test_folder_defines_exactly_a_roles_members_and_an_export_applies_unchanged(node, odradek, tmp_path):

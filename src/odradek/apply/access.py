@@ -17,6 +17,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.client.admin.core.acl_calls import CreateAcls, DeleteAcls, exact_filter
 from odradek.client.admin.core.credential_calls import MECHANISM_BY_NAME
 from odradek.client.admin.core.quota_calls import QuotaEntity
+from odradek.client.admin.role_support import brokers_without_roles
 from odradek.client.errors import BrokerError, ClientError, MechanismNotSupported
 from odradek.controller.topic_names import topic_name_complaint
 from odradek.security.acl import CLUSTER_NAME, WILDCARD, Acl, AclOperation, PatternType, Permission, ResourceKind, principal_mistake
@@ -24,7 +25,7 @@ from odradek.security.escalation import escalation_warning
 from odradek.security.quota_keys import USER
 from odradek.security.quota_sentences import number, subject
 from odradek.security.role_changes import creation_order
-from odradek.security.roles import is_membership
+from odradek.security.roles import ignored_denial_text, is_membership, is_shared_denial
 from odradek.security.sentences import sentence
 from odradek.security.service_authorizer import ServiceAuthorizer
 from odradek.security.sql_grants import belongs_to_sql
@@ -137,6 +138,10 @@ def plan_acls(plan: Plan, cluster: Cluster, folder: Folder) -> None:
     for acl in created:
         if mistake := acl_mistake(acl):
             plan.problems.append(folder.acls[acl].error(f"this ACL would not match what it names: {mistake}"))
+    # An existing denial is checked too, because the folder promises that it applies.
+    denials = [acl for acl in folder.acls if is_shared_denial(acl)]
+    if denials and (node_ids := cluster.run(brokers_without_roles(cluster.questions))):
+        plan.problems += [folder.acls[acl].error(ignored_denial_text(node_ids[0], acl.principal)) for acl in denials]
     for acl in chain.from_iterable(creation_order([*created, *roles.created])):
         add("create", acl, create)
     unlisted = [acl for acl in existing - folder.acls.keys() - set(roles.deleted) if _covers_acl(folder, acl) and not is_membership(acl)]
@@ -156,7 +161,7 @@ def acl_mistake(acl: Acl) -> str | None:
 
 
 def _acl_name(acl: Acl) -> str:
-    return sentence(acl).removesuffix(".").replace("may not do everything", "may do nothing")
+    return sentence(acl).removesuffix(".")
 
 
 def _covers_acl(folder: Folder, acl: Acl) -> bool:

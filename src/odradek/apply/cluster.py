@@ -98,7 +98,11 @@ class Cluster:
 
     def each(self, call: Call[K, V], keys: Iterable[K]) -> Outcomes[K, V]:
         """Send a batch that the admin client has no method for."""
-        return self.run(Questions(self.admin.requester, self.timeout_s).each(call, keys))
+        return self.run(self.questions.each(call, keys))
+
+    @property
+    def questions(self) -> Questions:
+        return Questions(self.admin.requester, self.timeout_s)
 
     @cached_property
     def _cluster_operations(self) -> int:

@@ -16,7 +16,7 @@ from odradek.metadata.image import MetadataImage
 from odradek.protocol.messages.broker_registration import BrokerRegistrationRequest
 from odradek.protocol.messages.create_acls import AclCreation
 from odradek.security.acl import Permission
-from odradek.security.roles import is_shared
+from odradek.security.roles import ignored_denial_text, is_shared
 
 
 def refusal_of_denial(image: MetadataImage, creation: AclCreation, voter_ids: Collection[int]) -> Refusal | None:
@@ -27,11 +27,7 @@ def refusal_of_denial(image: MetadataImage, creation: AclCreation, voter_ids: Co
     node_ids += [controller.node_id for controller in voters if ROLE_SUPPORT not in controller.supported_features]
     if not node_ids:
         return None
-    return Refusal(
-        ErrorCode.POLICY_VIOLATION,
-        f"Node {min(node_ids)} runs Apache Kafka or an older Odradek, and would ignore a deny ACL for {creation.principal[:100]}. "
-        "Upgrade or remove that node, or deny each user.",
-    )
+    return Refusal(ErrorCode.POLICY_VIOLATION, ignored_denial_text(min(node_ids), creation.principal))
 
 
 def check_new_broker(image: MetadataImage, request: BrokerRegistrationRequest) -> None:

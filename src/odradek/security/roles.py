@@ -71,6 +71,13 @@ def is_shared_denial(acl: Acl) -> bool:
     return acl.permission is Permission.DENY and is_shared(acl.principal)
 
 
+def ignored_denial_text(node_id: int, principal: str) -> str:
+    return (
+        f"Node {node_id} runs Apache Kafka or an older Odradek, and would ignore a deny ACL for {principal[:100]}. "
+        "Upgrade or remove that node, or deny each user."
+    )
+
+
 def team_acls(role: str, prefix: str) -> list[Acl]:
     """Everything on the topics, groups, sink connectors and transactional ids that start with a team's prefix."""
     resources = (

@@ -52,6 +52,8 @@ def sentence(entry: Acl) -> str:
         )
     may = "may" if entry.permission is Permission.ALLOW else "may not"
     origin = "" if entry.host == WILDCARD else f" from {entry.host}"
+    if entry.permission is Permission.DENY and entry.operation is AclOperation.ALL:
+        return f"{who(entry.principal)} may do nothing with {thing(entry.resource, entry.name, entry.pattern)}{origin}."
     return f"{who(entry.principal)} {may} {action(entry.operation, entry.resource, entry.name, entry.pattern)}{origin}."
 
 

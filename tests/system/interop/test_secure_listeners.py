@@ -235,7 +235,7 @@ def printed_in_the_end(capsys: pytest.CaptureFixture[str], command: str, address
 def test_commands_say_who_may_do_what_and_by_which_entry(node: tuple[Mapping[str, str], str], capsys: pytest.CaptureFixture[str]) -> None:
     address = node[0]["PLAINTEXT"]
     may_read = "alice may read topics that start with orders.\n"
-    may_not = "alice may not do everything with the topic orders-secret from 10.0.0.7.\n"
+    may_not = "alice may do nothing with the topic orders-secret from 10.0.0.7.\n"
 
     def prints(command: str, code: int, out: str) -> None:
         printed_in_the_end(capsys, command, address, (code, out))

@@ -19,6 +19,7 @@ from odradek.client.admin.core.credential_calls import (
 from odradek.client.admin.core.quota_calls import AlterQuotas, DescribeQuotas, QuotaEntity, Quotas
 from odradek.client.admin.core.token_calls import DEFAULT_MS, CreateToken, DelegationToken, DescribeTokens, MoveExpiry
 from odradek.client.admin.requests import Questions
+from odradek.client.admin.role_support import require_enforced_denials
 from odradek.client.arguments import as_names
 from odradek.client.connection.core.keyed_call import Outcomes
 from odradek.security.acl import Acl, AclFilter, AclOperation
@@ -50,6 +51,7 @@ class Acls:
         >>> from odradek.client import AclOperation, ResourceKind
         >>> await admin.acls.create([Acl(resource=ResourceKind.TOPIC, name="orders", principal="User:alice", operation=AclOperation.READ)])
         """
+        await require_enforced_denials(self._questions, acls)
         (await self._questions.each(CreateAcls(), acls)).all()
 
     async def list(self, matching: AclFilter = EVERYTHING) -> Sequence[Acl]:

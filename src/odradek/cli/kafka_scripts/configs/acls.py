@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Collection, Iterable, Mapping
-from itertools import product
+from itertools import chain, product
 from typing import Final
 
 from odradek.cli.kafka_scripts.common.cluster_access import BOOTSTRAP, ClusterAccess, on_cluster
@@ -12,6 +12,8 @@ from odradek.cli.kafka_scripts.common.kafka_wording import exception
 from odradek.cli.kafka_scripts.common.script_options import OptionMistake, Options, OptionTable
 from odradek.cli.kafka_scripts.script import FAILED, Script
 from odradek.client.admin.core.acl_calls import CreateAcls, DeleteAcls, DescribeAcls
+from odradek.client.admin.requests import Questions
+from odradek.client.admin.role_support import require_enforced_denials
 from odradek.client.errors import ClientError
 from odradek.security.acl import (
     CLUSTER_NAME,
@@ -219,6 +221,7 @@ async def _list(cluster: ClusterAccess, resources: Collection[Resource], princip
 
 
 async def _add(cluster: ClusterAccess, wanted: Mapping[Resource, Collection[Acl]]) -> None:
+    await require_enforced_denials(Questions(cluster.requester, cluster.timeout_s), chain.from_iterable(wanted.values()))
     for resource, entries in wanted.items():
         present = (await cluster.ask(DescribeAcls(), [_filter(resource)])).single()
         for one in entries:
