@@ -18,7 +18,7 @@ from odradek.mirror.core.flow import HAS_PASSWORDS, expressions
 from odradek.mirror.core.topic_names import Choice, Naming
 from odradek.mirror.reading import progress_of
 from odradek.mirror.running import FlowRun
-from odradek.security.acl import Acl, AclOperation, PatternType, Permission, ResourceKind
+from odradek.security.acl import CLUSTER_NAME, Acl, AclOperation, PatternType, Permission, ResourceKind
 from odradek.security.authorizer import Authorizer
 from odradek.security.roles import membership
 from odradek.testing import Kafka
@@ -27,10 +27,11 @@ from tests.mirror.identical import ACCESS
 from tests.mirror.mirrored import SMALL, flow, mirroring
 from tests.sampling import random_seed
 from tests.support.node_in_process import NodeInProcess
-from tests.support.polling import until
+from tests.support.polling import TIMEOUT_S, until
 from tests.support.shell_line import run_line
 
 LOGIN = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": "anna", "sasl.password": PASSWORD}
+OPEN_BY_DEFAULT = ACCESS | {"super.users": "", "allow.everyone.if.no.acl.found": "true"}
 UNCONNECTED = flow([SimpleNamespace(bootstrap="unused")] * 2)
 CONFIG = json.dumps({"properties": {"connector.class": "jdbc-sink", "connection.password": "secret"}}).encode()
 
@@ -157,6 +158,43 @@ def test_new_copy_has_its_denials_before_its_first_record():
 
     with Kafka(SMALL | ACCESS) as east, Kafka(SMALL | ACCESS) as west:
         asyncio.run(scenario(east, west))
+
+
+@pytest.mark.parametrize("side", ["east", "west"])
+def test_mirror_that_may_not_replicate_a_denial_stops_before_the_first_record(side):
+    async def scenario(east, west):
+        async with Admin(east.bootstrap) as source, Admin(west.bootstrap) as target:
+            await source.acls.create([acl("*", "payroll", AclOperation.ALL), denial("ben", "payroll")])
+            await until(source.acls.list)
+            await deny_on_cluster({"east": source, "west": target}[side], AclOperation.DESCRIBE if side == "east" else AclOperation.ALTER)
+            run = FlowRun(flow((east, west)))
+            with pytest.raises(SettingError, match=r"denied a topic in east could read its copy in west.*sync\.topic\.acls\.enabled=false"):
+                await asyncio.wait_for(run.run(), TIMEOUT_S)
+            assert not dict(run.metrics.records).get("payroll")
+
+    with Kafka(SMALL | OPEN_BY_DEFAULT) as east, Kafka(SMALL | OPEN_BY_DEFAULT) as west:
+        east.create_topic("payroll").send(b"salary")
+        asyncio.run(scenario(east, west))
+
+
+def test_mirror_that_may_not_replicate_a_permission_only_warns(caplog):
+    async def scenario(east, west):
+        async with Admin(east.bootstrap) as source, Admin(west.bootstrap) as target:
+            await source.acls.create([acl("*", "payroll", AclOperation.ALL)])
+            await until(source.acls.list)
+            await deny_on_cluster(target, AclOperation.ALTER)
+            async with mirroring(flow((east, west))) as run:
+                await until(lambda: dict(run.metrics.records).get("payroll"))
+
+    with Kafka(SMALL | OPEN_BY_DEFAULT) as east, Kafka(SMALL | OPEN_BY_DEFAULT) as west:
+        east.create_topic("payroll").send(b"salary")
+        asyncio.run(scenario(east, west))
+    assert "permissions are not being replicated" in caplog.text
+
+
+async def deny_on_cluster(admin, operation):
+    everything = Acl(resource=ResourceKind.CLUSTER, name=CLUSTER_NAME, principal="User:*", operation=AclOperation.ALL)
+    await admin.acls.create([everything, replace(everything, operation=operation, permission=Permission.DENY)])
 
 
 @pytest.fixture(scope="module")

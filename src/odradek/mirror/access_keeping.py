@@ -11,12 +11,12 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import SettingError
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.acl_calls import exact_filter
-from odradek.client.admin.core.identity_calls import identity_request, read_identity
-from odradek.client.errors import BrokerError, UnsupportedByBroker
+from odradek.client.admin.requests import Questions
+from odradek.client.admin.role_support import brokers_without_roles
+from odradek.client.errors import BrokerError
 from odradek.mirror.core.access import AclChanges, acl_changes, entries_for_copies, is_on_copy, is_pattern, without_roles
 from odradek.mirror.core.flow import ALLOW_OPEN_TARGET, Flow
 from odradek.mirror.owned_acls import OwnedAcls
-from odradek.protocol.messages.create_delegation_token import CreateDelegationTokenResponse
 from odradek.security.acl import Acl, AclFilter, AclOperation, Permission, ResourceKind
 from odradek.security.roles import is_shared_denial
 
@@ -54,14 +54,6 @@ async def _has_authorizer(admin: AdminClient) -> bool:
     return True
 
 
-async def _knows_groups(admin: AdminClient) -> bool:
-    connection = await admin.requester.pool.to_any(_TIMEOUT_S)
-    try:
-        return read_identity(await connection.request(identity_request(), CreateDelegationTokenResponse, _TIMEOUT_S)).groups is not None
-    except UnsupportedByBroker:
-        return False
-
-
 @final
 class AccessKeeping:
     """Call `step` periodically, and before the first records of a topic are copied."""
@@ -80,12 +72,13 @@ class AccessKeeping:
         """Create and delete ACLs in the target. `topics` are the source topics that have a copy, even if they were deleted.
 
         Raises:
+            SettingError: the mirror lacks a permission, so a copy could miss a revocation or a denial.
             ClientError: a request to one of the clusters failed.
         """
         try:
             of_source = await self._source.acls.list()
             has_group_denials = any(map(is_shared_denial, without_roles(of_source, knows_groups=True)))
-            knows_groups = not has_group_denials or await _knows_groups(self._target)
+            knows_groups = not has_group_denials or not await brokers_without_roles(Questions(self._target.requester, _TIMEOUT_S))
             try:
                 await self._sync(of_source, topics, knows_groups=knows_groups)
             except BrokerError as error:
@@ -95,16 +88,16 @@ class AccessKeeping:
                 await self._sync(of_source, topics, knows_groups=False)
         except BrokerError as error:
             # A cluster without an authorizer has no ACLs to copy, and cannot store any.
-            if error.code != ErrorCode.SECURITY_DISABLED and self._told != str(error):
-                self._told = str(error)
-                log.warning(
-                    "ACLs are not being replicated",
-                    extra={
-                        "flow": str(self._flow),
-                        "reason": str(error),
-                        "help": "grant Describe on the source cluster and Alter on the target, or set sync.topic.acls.enabled=false",
-                    },
-                )
+            if error.code == ErrorCode.SECURITY_DISABLED or not await _has_authorizer(self._target):
+                return
+            if error.code != ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
+                raise
+            source, target = self._flow.source.alias, self._flow.target.alias
+            raise SettingError(
+                f"the mirror may not replicate ACLs, so a user who is denied a topic in {source} could read its copy in {target}. "
+                f"Grant it Describe on the cluster {source}, and Alter on the cluster {target}. "
+                "If you manage the ACLs of the copies yourself, set sync.topic.acls.enabled=false"
+            ) from error
 
     async def _sync(self, of_source: Collection[Acl], topics: Collection[str], *, knows_groups: bool) -> None:
         if not knows_groups and not self._has_reported_groups:
@@ -124,9 +117,21 @@ class AccessKeeping:
         await self._owned.store(changes.claimed)
         await self._create(_with_permission(changes.created, Permission.DENY))
         await self._delete(_with_permission(changes.deleted, Permission.ALLOW))
-        await self._create(_with_permission(changes.created, Permission.ALLOW))
-        await self._delete(_with_permission(changes.deleted, Permission.DENY))
-        await self._owned.store(dict.fromkeys(changes.released))
+        try:
+            await self._create(_with_permission(changes.created, Permission.ALLOW))
+            await self._delete(_with_permission(changes.deleted, Permission.DENY))
+        except BrokerError as error:
+            # The target is then only stricter than the source, so the flow continues.
+            self._report_failure(error)
+        else:
+            await self._owned.store(dict.fromkeys(changes.released))
+
+    def _report_failure(self, error: BrokerError) -> None:
+        if self._told != str(error):
+            self._told = str(error)
+            details = {"flow": str(self._flow), "reason": str(error)}
+            help_line = "grant Alter on the target cluster, or set sync.topic.acls.enabled=false"
+            log.warning("permissions are not being replicated", extra={**details, "help": help_line})
 
     async def _create(self, entries: Collection[Acl]) -> None:
         if entries:
