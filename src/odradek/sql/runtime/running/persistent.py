@@ -388,6 +388,15 @@ class PersistentQueries:
             if runner is not None and not deployment.is_paused:
                 await self.catch_up_query(runner, is_urgent=is_urgent, awaits_topic=awaits_topics or deployment.query.sink in read_topics)
 
+    async def await_backfills(self, sources: Collection[str]) -> None:
+        """Like `catch_up`, but only for sources that a query other than a view feeds, and only until it has caught up once."""
+        for source in sources:
+            while any(
+                runner and runner.may_be_backfilling for runner in (self.runners.get(one.query.id) for one in self.upstream([source]))
+            ):
+                await self.catch_up([source])
+                await asyncio.sleep(0)
+
     async def await_earlier_rows(self, view: str) -> bool:
         """See `CircuitRunner.await_earlier_rows`."""
         query = self._services.state.catalog.materializing(view)
@@ -473,6 +482,7 @@ class PersistentQueries:
             await await_commits(inputs)
             if holds_records:
                 await self._await_held_records(runner, pause)
+        runner.has_caught_up = runner.has_caught_up or runner.is_active
 
     async def _await_held_records(self, runner: QueryRunner, pause: Callable[[], Awaitable[bool]]) -> None:
         """Wait until the query has processed the records that wait for a table or for their turn now."""

@@ -46,6 +46,8 @@ class Runner(ABC):
         self.denial: str | None = None
         # Whether a pull query has waited for the records that were there when the query started.
         self.is_warm = False
+        # Whether a wait for a query other than a view has ever ended because it had processed its input.
+        self.has_caught_up = False
         # These two are set for a view.
         self.view: RunningView | None = None
         self.output: OutputGuard | None = None
@@ -80,6 +82,11 @@ class Runner(ABC):
     def is_active(self) -> bool:
         """Whether waiting for the query's progress makes sense."""
         return self.status == "RUNNING" and not self._stopping.is_set()
+
+    @property
+    def may_be_backfilling(self) -> bool:
+        """Whether a running query other than a view may lack the records that existed when it started on this server."""
+        return self.view is None and not self.has_caught_up and self.is_active
 
     @property
     def reports_status(self) -> bool:

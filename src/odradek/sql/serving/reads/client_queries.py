@@ -510,6 +510,11 @@ class ClientQueries:
         query_id = f"transient_{plan.sources[0]}_{random.getrandbits(_ID_BITS)}"
         return PushQuery(self._services, permissions, plan, settings, query_id, is_bounded=is_bounded)
 
+    async def await_backfills(self, query: Query, settings: SqlSettings, permissions: Permissions) -> None:
+        """Wait until the persistent queries that feed a query have processed the records that existed when they started."""
+        if any(runner.may_be_backfilling for runner in self._queries.runners.values()):
+            await self._queries.await_backfills(await self._names(self._statement(query, settings, Reads(permissions), None)))
+
     async def backfilling_views(self, query: Query, permissions: Permissions, *, is_strict: bool) -> list[str]:
         """The views in a query that have yet to catch up for the first time, or that read such a view.
 

@@ -55,6 +55,7 @@ _APART: Final = (
 )
 _CORRECT_QUERY: Final = f"The query must handle such records. {RECOMPUTE}"
 _PAUSED: Final = "the view is paused, so its rows may be outdated."
+_PAUSED_QUERY: Final = "the query is paused, so its result may be outdated."
 
 _TaskCounts: TypeAlias = dict[TopicPartition, dict[str, int]]
 # A kind of name, and the name. Two topics that share a mark have the changes of one database.
@@ -356,6 +357,8 @@ class QueryWarnings:
             runner, own = self._queries.runners.get(query_id), [f"{query_id}: {one}" for one in self._known(query_id)]
             if runner is not None and runner.has_failed:
                 own.insert(0, f"The result may be outdated: {query_id} failed: {runner.errors[-1]['errorMessage']}")
+            if runner is not None and runner.view is None and runner.status == "PAUSED":
+                own.insert(0, f"{query_id}: {_PAUSED_QUERY}")
             if own and caller.has_acls:
                 deployment = self._state.deployments[query_id]
                 is_visible = sees_query(caller, deployment)

@@ -420,6 +420,9 @@ class EngineSession:
             await self._parts.clients.databases.prepare(statement.query, self.permissions, settings)
         if statement.query.emit is None and not allows_incomplete:
             is_strict = self.needs_complete_views or settings.dialect.is_standard
+            if is_strict:
+                async with self.interruptible():
+                    await self._parts.clients.await_backfills(statement.query, settings, self.permissions)
             backfilling = await self._parts.clients.backfilling_views(statement.query, self.permissions, is_strict=is_strict)
             for name in backfilling:
                 async with self.interruptible():
