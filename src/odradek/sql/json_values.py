@@ -124,7 +124,7 @@ _FROM_JSON: Final[dict[str, Convert]] = {
 }
 # A client's values are checked more strictly than a server's results, because queries skip a record that does not fit its columns.
 _INSERTED: Final[dict[str, Convert]] = _FROM_JSON | {
-    **{base: coercion(one, False) for base, one in STANDARD_TYPES.items()},
+    **{base: coercion(one) for base, one in STANDARD_TYPES.items()},
     "DOUBLE": lambda value: float(_not_boolean(value)),
     "DATE": lambda value: _exactly(int, 32)(_FROM_JSON["DATE"](value)),
     "TIME": lambda value: _time_of_day(_FROM_JSON["TIME"](value)),

@@ -12,6 +12,7 @@ from odradek.sql.engines.adhoc import json_fields
 from odradek.sql.engines.adhoc.json_columns import Shape
 from odradek.sql.engines.adhoc.json_decoding import FieldParser
 from odradek.sql.engines.duck.storage import storage_of
+from odradek.sql.language.formats.json_coercion import NO_RULES
 from odradek.sql.language.formats.json_format import json_reader
 from odradek.sql.language.types.schema import Column
 from odradek.sql.language.types.sql_types import BIGINT, BOOLEAN, DOUBLE, INTEGER, STRING
@@ -109,7 +110,7 @@ def compare_json(rng):
     for value in values:
         json.loads(value.decode())
     if is_stream:
-        read = json_reader([Column(*field) for field in fields.items()], None, lambda error: AssertionError(error, values), False)
+        read = json_reader([Column(*field) for field in fields.items()], None, lambda error: AssertionError(error, values), NO_RULES)
         expected = [list(column) for column in zip(*map(read, values), strict=True)]
     else:
         arrays = topic_parser(tuple(fields), declines_other_keys).parse_usual(values, list(map(storage_of, fields.values())))

@@ -24,7 +24,6 @@ from odradek.sql.language.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.dialect import DIALECT_SETTING, Dialect
 from odradek.sql.language.formats.codecs import Formats
-from odradek.sql.language.formats.double_range import DOUBLE_RANGE
 from odradek.sql.language.formats.registry import MemoryRegistry
 from odradek.sql.language.functions.registry import Functions
 from odradek.sql.language.rows.change_rows import ChangeRows
@@ -207,7 +206,7 @@ class MemoryEngine:
 
     def _start(self, query: PersistentQuery) -> None:
         application_id = f"_confluent-ksql-{self.settings.get('ksql.service.id', 'default_')}query_{query.id}"
-        environment = replace(self.environment, formats=self.formats.with_double_check(DOUBLE_RANGE in query.defaults))
+        environment = replace(self.environment, formats=self.formats.for_stored_query(query.defaults))
         if isinstance(query.plan, ViewQueryPlan):
             environment = replace(environment, settings=query.settings)
             view = replace(query.plan, partitions=1).build(application_id, {}, environment, log=self.failures.append)

@@ -338,3 +338,29 @@ def test_invalid_decision_is_rejected(platform, statement, message):
 
     with pytest.raises(SqlError, match=message):
         platform.sql.execute(statement)
+
+
+def test_view_of_a_topic_skips_the_same_records_as_its_query(platform):
+    usual = b'{"n": 1, "part": 0.5, "at": "2026-01-05T10:00:00Z", "day": "2026-01-05", "sizes": [1]}'
+    misfits = b'{"n": "7"}', b'{"part": "7.5"}', b'{"at": 0}', b'{"day": 3}', b'{"sizes": ["3"]}'
+    platform.send(*[usual] * 30, *misfits, b'{"part": "Infinity"}')
+    platform.sql.execute(f"ALTER TOPIC '{platform.topic}' SET (ON_ERROR = 'SKIP')")
+    query = f'SELECT rowoffset AS position, n, part, at, day, sizes FROM "{platform.topic}" WHERE rowoffset >= 30'
+
+    platform.create_view("fitting", query)
+
+    assert platform.view("fitting") == platform.read(query) == [(35, None, float("inf"), None, None, None)]
+
+
+def test_array_in_a_text_column_is_its_json(platform):
+    platform.send(b'{"page": ["a, b", "3", null], "n": 1}')
+    platform.declare()
+    platform.create_view("declared", "SELECT page FROM clicks")
+    platform.sql.execute("CREATE STREAM copied AS SELECT page FROM clicks")
+    expected = [('["a, b","3",null]',)]
+
+    assert platform.read("SELECT page FROM clicks WHERE page IS JSON") == expected
+    assert platform.view("declared") == platform.read("SELECT page FROM copied") == expected
+    assert list(islice(platform.sql.execute("SELECT page FROM clicks EMIT CHANGES"), 1)) == expected
+    platform.sql.execute("SET 'ksql.dialect' = 'ksqldb'")
+    assert platform.read("SELECT page FROM clicks") == [("[a, b, 3, null]",)]

@@ -35,7 +35,7 @@ _RAW_NAMES: Final = {"ROWTIME": "timestamp", "ROWPARTITION": "partition", "ROWOF
 
 def stream_decoding(source: Source, used: Sequence[Column], formats: Formats, on_skip: OnSkip, on_ambiguous: OnAmbiguous) -> Decoding:
     lookups = SchemaLookups(formats)
-    checks = formats.truncates, formats.checks_doubles, source.key_format.checks_keys, source.key_format.likely_format
+    checks = formats.truncates, formats.checks_doubles, formats.keeps_json, source.key_format.checks_keys, source.key_format.likely_format
     stream = fingerprint(source.schema, source.key_format, source.value_format, source.window, source.timestamp, *checks)
     return Decoding(
         decode=_StreamDecoder(source, used, lookups.formats, on_skip, on_ambiguous).decode,

@@ -240,7 +240,9 @@ class TopicSource:
                     # Such a scan also checks that the records have no other fields.
                     marker = fingerprint([field.key for field in self._json.fields])
             else:
-                whole = fingerprint(part is self._key, part.format, part.spec, part.columns, self._formats.truncates)
+                whole = fingerprint(
+                    part is self._key, part.format, part.spec, part.columns, self._formats.truncates, self._formats.keeps_json
+                )
                 definitions += [(whole, index) for index in indexes]
         definitions += [column.name for column in self._used_metadata(used)]
         decode = partial(self._decode_records, self._decoders(used), self._omissions(bounds))

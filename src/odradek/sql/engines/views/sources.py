@@ -34,7 +34,7 @@ class ViewSource:
     hidden: frozenset[str]
     # False if the columns were inferred. Text that holds ISO times is then compared by time.
     is_declared: bool = True
-    # For inferred columns in the standard dialect: a double must not round a number, and numbers must not be ordered as text.
+    # For inferred columns in the standard dialect: a value must fit as in an ad hoc query, and numbers must not be ordered as text.
     checks_numbers: bool = False
 
     @property
@@ -84,6 +84,7 @@ class ViewSource:
         """Takes the indexes of the columns to read, in any order. The reader returns None for a deletion."""
         source, names = self.definition, [self.columns[index].name for index in used]
         if not self.is_declared and source.schema.headers:
+            formats = formats.for_inferred_columns() if self.checks_numbers else formats
             read_row, doubles = topic_reader(source, formats, used), self.checked_doubles(names)
             return _without_rounding(read_row, source, doubles) if doubles else read_row
         plain = {one.name for one in (*source.schema.keys, *source.schema.values)}

@@ -38,7 +38,7 @@ class ColumnRules(NamedTuple):
 
     def conversion(self, written: Type, declared: SqlType, pinned: Type = ANY) -> Convert:
         """For values other than null. `pinned` is the column's type when the table was declared, if that is known."""
-        logical, base, coerce = logical_type(written), declared.base, coercion(declared, False)
+        logical, base, coerce = logical_type(written), declared.base, coercion(declared)
         if isinstance(declared, ArrayType) and written.kind in ("list", "any"):
             item = nullable(self.conversion(written.item if written.parts else ANY, declared.item, pinned.item if pinned.parts else ANY))
             return lambda value: list(map(item, value)) if type(value) is list else coerce(value)
@@ -69,7 +69,7 @@ class ColumnRules(NamedTuple):
 
     def _time(self, written: Type, declared: SqlType, pinned: Type) -> Convert:
         # An integer column keeps the unit that it was declared with.
-        wanted, coerce = pinned if declared.base in _INTEGERS else outline_of(declared), coercion(declared, False)
+        wanted, coerce = pinned if declared.base in _INTEGERS else outline_of(declared), coercion(declared)
         if wanted.kind not in TIME_KINDS:
             return coerce if pinned.kind in (*TIME_KINDS, "any") else _mismatch
         if (written.kind == "time") != (wanted.kind == "time"):

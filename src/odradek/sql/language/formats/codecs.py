@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import struct
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
@@ -20,9 +21,9 @@ from odradek.serde.registered_schema import Schema
 from odradek.sql.errors import FormatError, SqlError
 from odradek.sql.language.dialect import Dialect
 from odradek.sql.language.formats.adaptation import EMBEDDED, MICROSECOND_TIMES, adapter
-from odradek.sql.language.formats.double_range import checking_range, has_doubles_as_text
+from odradek.sql.language.formats.double_range import DOUBLE_RANGE, checking_range, has_doubles_as_text
 from odradek.sql.language.formats.generated_schemas import generated_schema
-from odradek.sql.language.formats.json_coercion import CoercionError
+from odradek.sql.language.formats.json_coercion import JSON_TEXT, CoercionError, JsonRules
 from odradek.sql.language.formats.json_format import bare_json_reader, decode_json, json_reader, json_writer
 from odradek.sql.language.formats.key_ambiguity import KeyAmbiguity
 from odradek.sql.language.formats.key_checks import FRAME_BYTES, NUMBER_SIZES, check_bare_key, check_json_fields, check_raw_key
@@ -90,18 +91,30 @@ class Formats:
     ) -> None:
         self.is_standard, self.checks_doubles = is_standard, checks_doubles
         self.registry, self.truncates = registry, truncates
+        # See `JsonRules`. These two apply only to values, because another key would be another row.
+        self.keeps_json = self.is_inferred = False
+
+    def _with(self, **changes: bool) -> Formats:
+        if all(getattr(self, name) == value for name, value in changes.items()):
+            return self
+        changed = copy.copy(self)
+        vars(changed).update(changes)
+        return changed
 
     def with_arithmetic(self, *, wraps: bool) -> Formats:
         """ksqlDB's arithmetic also cuts off the fraction of a JSON number in an integer column."""
-        if wraps == self.truncates:
-            return self
-        return Formats(self.registry, truncates=wraps, is_standard=self.is_standard, checks_doubles=self.checks_doubles)
+        return self._with(truncates=wraps)
 
-    def with_double_check(self, checks_doubles: bool) -> Formats:
-        """With the check, a number in text is unreadable if a DOUBLE would turn it into zero or infinity."""
-        if checks_doubles == self.checks_doubles:
-            return self
-        return Formats(self.registry, truncates=self.truncates, is_standard=self.is_standard, checks_doubles=checks_doubles)
+    def for_read(self, dialect: Dialect) -> Formats:
+        """For a query that is not stored."""
+        return self._with(checks_doubles=dialect.is_standard, keeps_json=dialect.is_standard)
+
+    def for_stored_query(self, defaults: Collection[str]) -> Formats:
+        return self._with(checks_doubles=DOUBLE_RANGE in defaults, keeps_json=JSON_TEXT in defaults)
+
+    def for_inferred_columns(self) -> Formats:
+        """For a view of an undeclared topic in the standard dialect."""
+        return self._with(keeps_json=True, is_inferred=True)
 
     def with_dialect(self, dialect: Dialect) -> Formats:
         """The dialect determines only which types are inferred."""
@@ -188,12 +201,13 @@ class Formats:
                 return lambda data, headers=(): parse(read_texts(data, headers))
 
             def reader_of(own: Sequence[Column]) -> Reader:
-                truncates = self.truncates
+                is_inferred = self.is_inferred and spec.name == "JSON" and not is_key
+                rules = JsonRules(self.truncates, keeps_json=self.keeps_json and not is_key, is_inferred=is_inferred)
                 if spec.unwrap:
-                    read = _guarded(bare_json_reader(own[0].type, truncates), fail)
+                    read = _guarded(bare_json_reader(own[0].type, rules), fail)
                     read = _checking_bare_keys(read, own[0].type, fail) if spec.checks_keys else read
                 else:
-                    read = json_reader(own, used, fail, truncates, is_exact=spec.checks_keys)
+                    read = json_reader(own, used, fail, rules, is_exact=spec.checks_keys)
                 return read if spec.name == "JSON" else _after_schema_id(read, is_key, fail)
 
             if spec.name == "JSON" or self.registry is None or not any(_is_time(part) for one in types for part in nested_types(one)):

@@ -5,23 +5,52 @@ from __future__ import annotations
 import math
 import re
 from decimal import Decimal
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
 from odradek.sql.language.formats.scalars import INTEGER_RANGES, fit_decimal, in_range, text_parser
 from odradek.sql.language.formats.standard_values import from_number
 from odradek.sql.language.functions.standard import documents
-from odradek.sql.language.types.sql_types import JSON, JSONB, STANDARD_TYPES, ArrayType, DecimalType, MapType, SqlType, StructType
+from odradek.sql.language.types.sql_types import (
+    BIGINT,
+    DATE,
+    DOUBLE,
+    JSON,
+    JSONB,
+    STANDARD_TYPES,
+    TIMESTAMP_TZ,
+    TIMESTAMP_US,
+    ArrayType,
+    DecimalType,
+    MapType,
+    SqlType,
+    StructType,
+)
 from odradek.sql.sqlstates import OUT_OF_RANGE
 from odradek.values.conversion import Convert
+from odradek.values.inference import FLOAT_NAMES
 from odradek.values.json_schema import UNION_FIELD
 
 # A JSON Schema union becomes a struct with one such field per alternative.
 _UNION_FIELD_NAME: Final = re.compile(rf"(?:{UNION_FIELD}|io\.confluent\.connect\.json\.OneOf\.field\.)[0-9]+", re.IGNORECASE)
 _JSON_KINDS: Final = {bool: "boolean", int: "number", Decimal: "number", str: "string", list: "array", dict: "object"}
 DOUBLE_RANGE_PROBLEM: Final = "the number is out of range for DOUBLE; declare a NUMERIC"
+# The default with which a view or a persistent query has `JsonRules.keeps_json`.
+JSON_TEXT: Final = "json-text"
 _encode: Final = msgspec.json.Encoder(decimal_format="number").encode
+
+
+class JsonRules(NamedTuple):
+    # An integer type cuts off a fraction, as in ksqlDB.
+    truncates: bool = False
+    # An array in a text column is its JSON. ksqlDB removes the quotes of its strings.
+    keeps_json: bool = False
+    # No user has chosen the types. As in an ad hoc query, a string then does not fit a number, nor a number a time.
+    is_inferred: bool = False
+
+
+NO_RULES: Final = JsonRules()
 
 
 class CoercionError(ValueError):
@@ -40,23 +69,26 @@ def at_path(error: ValueError, step: str) -> CoercionError:
     return CoercionError(str(error), step)
 
 
-def coercion(sql_type: SqlType, truncates: bool) -> Convert:
-    """Return the conversion of a JSON value other than null. With `truncates`, an integer type cuts off a fraction, as in ksqlDB."""
+def coercion(sql_type: SqlType, rules: JsonRules = NO_RULES) -> Convert:
+    """Return the conversion of a JSON value other than null."""
     if isinstance(sql_type, ArrayType):
-        return _array(sql_type, truncates)
+        return _array(sql_type, rules)
     if isinstance(sql_type, MapType):
-        return _map(sql_type, truncates)
+        return _map(sql_type, rules)
     if isinstance(sql_type, StructType):
         is_union = sql_type.fields and all(_UNION_FIELD_NAME.fullmatch(field.name) for field in sql_type.fields)
-        return _union(sql_type, truncates) if is_union else _struct(sql_type, truncates)
+        return _union(sql_type, rules) if is_union else _struct(sql_type, rules)
     if sql_type.base == "STRING":
-        return _text
+        return _json_text if rules.keeps_json else _text
     if sql_type in (JSON, JSONB):
         return documents.encoded if sql_type == JSONB else lambda value: _encode(value).decode()
     parse, standard_number = text_parser(sql_type), from_number(sql_type)
+    truncates, rejected_kinds = rules.truncates, _other_kinds(sql_type) if rules.is_inferred else ()
 
     def convert(value: Any) -> Any:
         kind = type(value)
+        if kind in rejected_kinds and not (sql_type == DOUBLE and value in FLOAT_NAMES):
+            raise _mismatch(value, sql_type)
         if sql_type.base == "BOOLEAN":
             if kind is bool:
                 return value
@@ -81,6 +113,13 @@ def coercion(sql_type: SqlType, truncates: bool) -> Convert:
     return convert
 
 
+def _other_kinds(inferred: SqlType) -> tuple[type, ...]:
+    """The kinds of JSON values that only a declared column of this type would convert. Decimals can be strings."""
+    if inferred in (DATE, TIMESTAMP_US, TIMESTAMP_TZ):
+        return int, Decimal
+    return (str,) if inferred in (BIGINT, DOUBLE) else ()
+
+
 def _double(number: float, truncates: bool) -> float:
     """`number` was written as a finite one."""
     if math.isinf(number) and not truncates:
@@ -100,8 +139,12 @@ def _text(value: Any) -> str:
     return _encode(value).decode()
 
 
-def _array(sql_type: ArrayType, truncates: bool) -> Convert:
-    convert_item = coercion(sql_type.item, truncates)
+def _json_text(value: Any) -> str:
+    return value if isinstance(value, str) else _encode(value).decode()
+
+
+def _array(sql_type: ArrayType, rules: JsonRules) -> Convert:
+    convert_item = coercion(sql_type.item, rules)
 
     def convert(value: Any) -> list[Any]:
         if not isinstance(value, list):
@@ -117,8 +160,8 @@ def _array(sql_type: ArrayType, truncates: bool) -> Convert:
     return convert
 
 
-def _map(sql_type: MapType, truncates: bool) -> Convert:
-    convert_value = coercion(sql_type.value, truncates)
+def _map(sql_type: MapType, rules: JsonRules) -> Convert:
+    convert_value = coercion(sql_type.value, rules)
 
     def convert(value: Any) -> dict[Any, Any]:
         if isinstance(value, list) and value and all(isinstance(entry, dict) and entry.keys() == {"key", "value"} for entry in value):
@@ -136,8 +179,8 @@ def _map(sql_type: MapType, truncates: bool) -> Convert:
     return convert
 
 
-def _struct(sql_type: StructType, truncates: bool) -> Convert:
-    fields = [(field.name, coercion(field.type, truncates)) for field in sql_type.fields]
+def _struct(sql_type: StructType, rules: JsonRules) -> Convert:
+    fields = [(field.name, coercion(field.type, rules)) for field in sql_type.fields]
 
     def convert(value: Any) -> dict[str, Any]:
         if not isinstance(value, dict):
@@ -156,9 +199,9 @@ def _struct(sql_type: StructType, truncates: bool) -> Convert:
     return convert
 
 
-def _union(sql_type: StructType, truncates: bool) -> Convert:
-    branches = [(field, coercion(field.type, truncates)) for field in sql_type.fields]
-    as_struct = _struct(sql_type, truncates)
+def _union(sql_type: StructType, rules: JsonRules) -> Convert:
+    branches = [(field, coercion(field.type, rules)) for field in sql_type.fields]
+    as_struct = _struct(sql_type, rules)
 
     def convert(value: Any) -> Any:
         if isinstance(value, dict) and value and all(map(_UNION_FIELD_NAME.fullmatch, value)):

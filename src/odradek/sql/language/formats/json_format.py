@@ -14,7 +14,7 @@ from typing import Annotated, Any, Final
 import msgspec
 
 from odradek.base.java.numbers import format_double
-from odradek.sql.language.formats.json_coercion import at_path, coercion
+from odradek.sql.language.formats.json_coercion import JsonRules, at_path, coercion
 from odradek.sql.language.formats.key_checks import check_json_fields
 from odradek.sql.language.formats.scalars import INTEGER_RANGES
 from odradek.sql.language.types.schema import Column
@@ -48,12 +48,12 @@ def _annotation(sql_type: SqlType) -> Any:
 
 
 class _RecordReader:
-    def __init__(self, columns: Sequence[Column], used: Collection[str] | None, truncates: bool, is_exact: bool) -> None:
+    def __init__(self, columns: Sequence[Column], used: Collection[str] | None, rules: JsonRules, is_exact: bool) -> None:
         self._is_exact = is_exact
-        self._truncates = truncates
+        self._rules = rules
         self._names = [column.name for column in columns]
         self._used = {column.name: column for column in columns if used is None or column.name in used}
-        self._coerce = coercion(StructType(tuple(Field(column.name, column.type) for column in self._used.values())), truncates)
+        self._coerce = coercion(StructType(tuple(Field(column.name, column.type) for column in self._used.values())), rules)
         self._spellings: dict[str, str] = {}
         self._unused: set[str] = set()
         # The field positions of the latest document that was learned. msgspec is fastest if the struct has the same order.
@@ -98,7 +98,7 @@ class _RecordReader:
                 annotation = _annotation(self._used[name].type)
                 fields.append((f"c{index}", annotation or Any, msgspec.field(default=default, name=self._spellings[name])))
                 if annotation is None:
-                    conversions.append((index, nullable(coercion(self._used[name].type, self._truncates))))
+                    conversions.append((index, nullable(coercion(self._used[name].type, self._rules))))
         fields += [(f"u{index}", msgspec.Raw, msgspec.field(default=None, name=key)) for index, key in enumerate(sorted(self._unused))]
         fields.sort(key=lambda field: self._positions.get(field[2].name, len(self._positions)))
         record = msgspec.defstruct("Record", fields, forbid_unknown_fields=True, gc=False)
@@ -123,7 +123,7 @@ def json_reader(
     columns: Sequence[Column],
     used: Collection[str] | None,
     fail: Callable[[Exception], Exception],
-    truncates: bool,
+    rules: JsonRules,
     *,
     is_exact: bool = False,
 ) -> Callable[..., Any]:
@@ -131,7 +131,7 @@ def json_reader(
 
     With `is_exact`, an object must have exactly one field for each column.
     """
-    reader = _RecordReader(columns, None if is_exact else used, truncates, is_exact)
+    reader = _RecordReader(columns, None if is_exact else used, rules, is_exact)
     decode, to_row = reader.decode, reader.to_row
 
     def read(data: bytes, headers: object = ()) -> Any:
@@ -150,8 +150,8 @@ def json_reader(
     return read
 
 
-def bare_json_reader(sql_type: SqlType, truncates: bool) -> Callable[[bytes], Row | None]:
-    coerce = coercion(sql_type, truncates)
+def bare_json_reader(sql_type: SqlType, rules: JsonRules) -> Callable[[bytes], Row | None]:
+    coerce = coercion(sql_type, rules)
 
     def read(data: bytes) -> Row | None:
         document = decode_json(data)

@@ -20,6 +20,7 @@ from odradek.sql.language.catalog.name_cases import check_cases
 from odradek.sql.language.catalog.plan import Aggregate, Join, QueryPlan, Write, first_source
 from odradek.sql.language.dialect import Dialect
 from odradek.sql.language.formats.double_range import DOUBLE_RANGE, has_doubles_as_text
+from odradek.sql.language.formats.json_coercion import JSON_TEXT
 from odradek.sql.language.syntax.statements import (
     AlterSkips,
     AlterSource,
@@ -37,7 +38,7 @@ from odradek.sql.language.syntax.statements import (
     Statement,
 )
 from odradek.sql.language.types.schema import Column, Schema
-from odradek.sql.language.types.sql_types import PRIMITIVES, backquoted
+from odradek.sql.language.types.sql_types import PRIMITIVES, STRING, backquoted, nested_types
 from odradek.sql.runtime.ddl.change_notices import change_notices, known_types, with_source_types
 from odradek.sql.runtime.ddl.command import Command, command_id, id_part
 from odradek.sql.runtime.ddl.declarations import check_column_names, declared_source
@@ -89,6 +90,7 @@ def plan_command(
         if not isinstance(command.start.plan, ViewQueryPlan):
             known.adopts(PLACED_INPUT, applies=keeps_state(command.start.plan.root))
         known.adopts(DOUBLE_RANGE, applies=known.dialect.is_standard and _reads_doubles_as_text(command.start.sources, command.catalog))
+        known.adopts(JSON_TEXT, applies=known.dialect.is_standard and _reads_json_as_text(command.start.sources, command.catalog))
         defaults = frozenset(known.recorded.get(QUERY_DEFAULTS, ()))
         query = replace(command.start, settings=env.settings, is_exact=EXACT_PLAN in known.recorded, defaults=defaults)
         command = replace(command, catalog=command.catalog.with_query(query), start=query)
@@ -205,6 +207,13 @@ def _reads_doubles_as_text(names: Iterable[str], catalog: Catalog) -> bool:
         has_doubles_as_text(source.key_format, source.schema.keys) or has_doubles_as_text(source.value_format, source.schema.values)
         for source in sources
     )
+
+
+def _reads_json_as_text(names: Iterable[str], catalog: Catalog) -> bool:
+    sources = [catalog.sources[name] for name in names if name in catalog.sources]
+    declared = [source for source in sources if not (source.view or source.value_format.is_debezium)]
+    columns = [column for source in declared if source.value_format.name in ("JSON", "JSON_SR") for column in source.schema.values]
+    return any(STRING in nested_types(column.type) for column in columns)
 
 
 def _create_as(statement: CreateAsSelect, text: str, catalog: Catalog, facts: Facts, number: int) -> Command:

@@ -32,7 +32,6 @@ from odradek.sql.errors import IncompleteChange
 from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.formats.codecs import Formats
-from odradek.sql.language.formats.double_range import DOUBLE_RANGE
 from odradek.sql.libraries import has_column_libraries
 from odradek.sql.runtime.circuits.election import EMBEDDED_CLIENT
 from odradek.sql.runtime.circuits.preparation import create_staging_topic
@@ -142,7 +141,7 @@ def build_query(
     # A server that was stalled during DROP ... DELETE TOPIC would otherwise create the topic again.
     streams["producer.allow.auto.create.topics"] = "false"
     formats = services.formats_of(services.access.owner(record.owner), deployment.application_id)
-    formats = formats.with_double_check(DOUBLE_RANGE in deployment.query.defaults)
+    formats = formats.for_stored_query(deployment.query.defaults)
     environment = replace(services.environment(services.settings), formats=formats, settings=record.original_properties)
     runs_in_thread = isinstance(plan, ViewQueryPlan) or needs_thread(deployment)
     record_failure = services.processing_log.record_from_thread if runs_in_thread else services.processing_log.record

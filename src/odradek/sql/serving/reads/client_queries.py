@@ -606,7 +606,7 @@ class ClientQueries:
         return QueryContext(
             catalog=catalog,
             guard=statement.reads,
-            formats=permissions.formats.with_arithmetic(wraps=functions.wraps).with_double_check(functions.dialect.is_standard),
+            formats=permissions.formats.with_arithmetic(wraps=functions.wraps).for_read(functions.dialect),
             functions=functions,
             admin=services.cluster.admin,
             user=permissions.caller.principal,

@@ -266,7 +266,7 @@ class PushQuery:
         environment, thread = self._permissions.environment(settings), self._permissions.thread
         if environment.formats.registry is not None:
             environment = replace(environment, formats=Formats(PrivateRegistry(environment.formats.registry)))
-        environment = replace(environment, formats=environment.formats.with_double_check(settings.dialect.is_standard))
+        environment = replace(environment, formats=environment.formats.for_read(settings.dialect))
         self.query = await thread.run(building, self.plan, "push", settings.streams, environment)
         partitions = await services.cluster.existing_partitions({one.topic for one in self._sources}, self._permissions.sees_topic)
         self._topic_ids = await services.cluster.topic_ids(source.topic for source in self._sources)
