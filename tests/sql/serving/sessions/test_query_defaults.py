@@ -496,3 +496,14 @@ def test_headless_query_keeps_the_defaults_of_its_first_start(broker, service, t
             return len(deployment.query.defaults), deployment.record.streams_properties
 
     assert defaults() == defaults() == (3, {"processing.guarantee": "exactly_once_v2"})
+
+
+def test_rejected_start_is_not_logged_as_lost_records(broker, sql, caplog):
+    source, target = broker.create_topic(), broker.create_topic()
+    produce(broker, source, [("a", 1, time.time_ns() // 1_000_000)])
+    sql.execute(f"CREATE {definition('STREAM', 'source', source)}; CREATE {definition('STREAM', 'target', target)}")
+
+    with pytest.raises(SqlError, match="must state where it starts"):
+        sql.execute("INSERT INTO target SELECT * FROM source")
+
+    assert "not delivered" not in caplog.text

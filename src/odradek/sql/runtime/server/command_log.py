@@ -12,7 +12,7 @@ import asyncio
 import json
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
@@ -21,6 +21,7 @@ from odradek.client import BrokerError, ClientError, ConsumerRecord, Fenced, New
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.services.core.usage import KEEPS_EVERYTHING
 from odradek.services.state_topics import StateTopics
+from odradek.sql.errors import SqlError
 from odradek.sql.runtime.server.cluster import Cluster
 from odradek.sql.runtime.server.settings import COMMAND_MIN_ISR, SERVICE_ID
 
@@ -58,7 +59,12 @@ class Append:
         await self.producer.send(self._topic, value, key=json.dumps(command_id).encode(), partition=0)
 
     async def commit(self) -> None:
+        self._has_begun = False
         await self.producer.commit_transaction()
+
+    async def abort(self) -> None:
+        if self._has_begun:
+            await self.producer.abort_transaction()
 
 
 @final
@@ -223,4 +229,11 @@ class CommandLog:
         writing = {"transactional.id": self._cluster.settings[SERVICE_ID], "acks": "all", "enable.idempotence": True}
         async with self._cluster.new_producer(writing | (settings or {})) as producer:
             await reader.reached({})
-            yield Append(producer, self.topic, await self._read_to_end(reader))
+            append = Append(producer, self.topic, await self._read_to_end(reader))
+            try:
+                yield append
+            except SqlError:
+                # Closing the producer would log the record of a rejected statement as lost.
+                with suppress(ClientError):
+                    await append.abort()
+                raise
