@@ -2,6 +2,7 @@
 
 import json
 
+import psycopg
 import pytest
 
 from odradek.sql import SqlError, connect, subscribe
@@ -66,3 +67,13 @@ def test_error_never_changes_a_value_that_equals_a_name(orders):
     for index, value in enumerate(values):
         error = orders.read(f"SELECT paid::int FROM orders WHERE filter = {index}")
         assert error == f'Error computing expression CAST(orders.paid AS INTEGER): invalid input syntax for type integer: "{value}"'
+
+
+def test_errors_of_copy_and_of_a_wait_have_the_written_name(orders, server):
+    orders.send(b'{"filter": 1}')
+    with psycopg.connect(host="127.0.0.1", port=server.postgres_port, dbname="standard", autocommit=True) as connection:
+        with pytest.raises(psycopg.Error, match="stream/table: missing"), connection.cursor().copy("COPY missing FROM STDIN"):
+            pass
+        connection.execute("CREATE MATERIALIZED VIEW parts AS SELECT filter AS part FROM orders")
+        with pytest.raises(psycopg.Error, match="The replacement of parts cannot finish"):
+            connection.execute("CREATE OR REPLACE MATERIALIZED VIEW parts AS SELECT 1 / (filter - 1) AS part FROM orders")

@@ -741,8 +741,9 @@ class Backend:
         self.transactions.check_writable()
         await self._check_targets(command.statement)
         await self._definitions.before_insert(command.name)
-        source = await self._session.insert_target(command.name)
-        check_insertable(source)
+        async with self._session.showing_names(statements.InsertValues(command.name, (), ())):
+            source = await self._session.insert_target(command.name)
+            check_insertable(source)
         environment = self._session.permissions.environment(self._session.settings)
         return await self.thread.run(CopyLoader, command, source, environment, self.settings.dialect)
 

@@ -575,8 +575,9 @@ class EngineSession:
 
     async def await_backfill(self, view: str) -> None:
         """Like REFRESH, but without a timeout."""
-        with as_sql_errors():
-            await self._parts.queries.refresh(view, self.permissions)
+        async with self.showing_names(s.RefreshView(view)):
+            with as_sql_errors():
+                await self._parts.queries.refresh(view, self.permissions)
 
     async def insert_target(self, name: str) -> Source:
         """Authorize and audit an insert."""
