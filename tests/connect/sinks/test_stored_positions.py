@@ -8,8 +8,10 @@ import time
 import pytest
 
 from odradek.connect.connectors import file_positions
+from odradek.connect.connectors.clickhouse import ClickHouseSink
 from odradek.connect.connectors.files import FileSink
 from odradek.connect.connectors.jdbc.sink import JdbcSink
+from odradek.connect.connectors.redis.sink import RedisSink
 from odradek.connect.connectors.s3.archive import Archive
 from odradek.connect.connectors.s3.bucket_watch import EXPIRY_S_MIN
 from odradek.connect.connectors.s3.sink import S3Sink
@@ -176,6 +178,51 @@ def test_a_file_that_is_restored_together_with_its_positions_fails_the_sink(tmp_
 
     with pytest.raises(PositionLost, match="restored"):
         asyncio.run(run())
+
+
+@pytest.fixture
+def target(request, tmp_path):
+    if reason := TARGETS[request.param].missing_reason():
+        pytest.skip(reason)
+    with Servers(tmp_path) as servers:
+        yield TARGETS[request.param](servers, RECORDS[0].topic)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("target", ["clickhouse"], indirect=True)
+def test_an_insert_is_repeated_only_within_the_deduplication_window(target):
+    target.sql(f"ALTER TABLE {target.name} MODIFY SETTING non_replicated_deduplication_window = 6")
+
+    async def write_without_flush():
+        async with resumed(ClickHouseSink, target.config, RECORDS) as sink:
+            await sink.write(RECORDS)
+
+    target.add(-1)
+    asyncio.run(write_without_flush())
+    target.add(-2)
+    target.add(-3)
+    asyncio.run(write_without_flush())
+    target.add(-4)
+    with pytest.raises(PositionLost, match="deduplication window"):
+        asyncio.run(write_without_flush())
+    assert sorted(target.numbers()) == list(range(-4, 4))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("target", ["redis_cluster"], indirect=True)
+def test_a_redis_cluster_rejects_a_replaced_task_and_reports_a_rejected_record(target):
+    last_id = 2**64 - 1
+    target.client.xadd(target.name, {"id": -1}, id=f"{last_id}-{last_id - 3}")
+
+    async def run():
+        async with resumed(RedisSink, target.config, RECORDS) as replaced:
+            successor = await asyncio.to_thread(write_resumed, RedisSink, target.config, RECORDS)
+            assert [record.offset for record, _ in successor.reported] == [3]
+            with pytest.raises(PositionMoved):
+                await replaced.write(RECORDS)
+
+    asyncio.run(run())
+    assert target.numbers() == [-1, 0, 1, 2]
 
 
 def test_a_marker_that_a_lifecycle_rule_may_have_expired_does_not_fail_the_sink(tmp_path, monkeypatch):

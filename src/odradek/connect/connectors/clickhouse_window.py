@@ -7,6 +7,7 @@ and the time with each insert, and compares them before it repeats that insert.
 from __future__ import annotations
 
 import json
+import math
 import re
 import time
 from typing import Final, final
@@ -18,6 +19,8 @@ from odradek.connect.plugin.errors import ConnectError, RetriableError
 
 # An older count is lower, which only makes the window seem shorter.
 _COUNT_AGE_S_MAX: Final = 1.0
+# With insert_deduplication_version=compatible_double_hashes, the default of ClickHouse 26.5, a block takes two entries of the window.
+_ENTRIES_PER_BLOCK: Final = 2
 _WINDOW: Final = re.compile(r"\b(\w*replicated_deduplication_window(?:_seconds)?) = (\d+)")
 # For a user who may not read the server's defaults.
 _DEFAULTS: Final = {"replicated_deduplication_window": 1_000, "replicated_deduplication_window_seconds": 3_600}
@@ -35,9 +38,12 @@ class DeduplicationWindows:
     async def recent_block_count(self, table: TableDefinition) -> int:
         if not table.needs_tokens:
             return UNKNOWN
-        if table.name not in self._counts or time.monotonic() - self._counts[table.name][0] > _COUNT_AGE_S_MAX:
-            self._counts[table.name] = time.monotonic(), await self._block_count(table)
-        return self._counts[table.name][1]
+        counted_s, count = self._counts.get(table.name, (-math.inf, 0))
+        # An older server reports a denial with a status that is retried, which would delay every batch.
+        if count != UNKNOWN and time.monotonic() - counted_s > _COUNT_AGE_S_MAX:
+            count = await self._block_count(table)
+            self._counts[table.name] = time.monotonic(), count
+        return count
 
     async def may_have_forgotten(self, table: TableDefinition, insert: Insert) -> bool:
         if not table.needs_tokens or insert.time_s == UNKNOWN:
@@ -48,10 +54,11 @@ class DeduplicationWindows:
             return True
         block_count = await self._block_count(table)
         window = limits["replicated_deduplication_window" if table.is_replicated else "non_replicated_deduplication_window"]
-        return UNKNOWN not in (block_count, insert.block_count) and block_count - insert.block_count > window
+        entry_count = (block_count - insert.block_count) * _ENTRIES_PER_BLOCK
+        return UNKNOWN not in (block_count, insert.block_count) and entry_count > window
 
     async def _block_count(self, table: TableDefinition) -> int:
-        """A replicated table numbers the blocks of each partition separately."""
+        """It also counts dropped repeats and mutations. A replicated table numbers the blocks of each partition separately."""
         parts = f"system.parts WHERE database = {literal(self._database)} AND table = {literal(table.name)}"
         partitions = f"SELECT max(max_block_number) + 1 AS blocks FROM {parts} GROUP BY partition_id"
         rows = await self._query(f"SELECT {'sum' if table.is_replicated else 'max'}(blocks) FROM ({partitions})")
