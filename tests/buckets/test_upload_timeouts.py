@@ -5,11 +5,11 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from odradek.buckets import upload_timeouts
 from odradek.buckets.bucket import put_unique
 from odradek.buckets.object_bucket import ObjectBucket
-from odradek.buckets.upload_timeouts import UploadTimeouts
 from odradek.storage.tiered.store import StoreRefused
+from odradek.tables import upload_timeouts
+from odradek.tables.upload_timeouts import UploadTimeouts
 from tests.support.polling import wait_until
 
 SMALL, LARGE, SEGMENT = 200, 8 << 20, 1 << 30

@@ -16,7 +16,6 @@ pytest.importorskip("sqlalchemy")
 import pyarrow as pa
 from pyiceberg.catalog import load_catalog
 from pyiceberg.exceptions import CommitStateUnknownException
-from pyiceberg.io.pyarrow import PyArrowFileIO
 from sqlalchemy import Engine, event
 
 from odradek.base.errors import Misuse
@@ -25,6 +24,7 @@ from odradek.tables.catalog import CATALOG_NAME, catalog_properties
 from odradek.tables.iceberg_table import TIMESTAMP_MS_MAX, AnotherTopic, IcebergTable, OffsetsMoved
 from odradek.tables.layout import Form, Layout
 from odradek.tables.log_position import LogPosition
+from odradek.tables.profile_file_io import ProfileFileIO
 from odradek.tables.table_positions import OFFSETS_SUMMARY
 from tests.support import duckdb_iceberg
 from tests.tables.test_layout import raw, valued
@@ -235,9 +235,9 @@ def test_catalog_follows_from_two_settings() -> None:
             catalog_properties(warehouse, "", {})
 
 
-def test_s3_calls_get_the_timeout_and_retries_of_an_export(tmp_path, monkeypatch):
+def test_s3_calls_time_out_in_seconds_and_get_the_retries_of_an_export(tmp_path, monkeypatch):
     table = opened(tmp_path)
     table.append(rows(b'{"id": 1}'), {}, {0: LogPosition(1)})
     monkeypatch.setattr("pyarrow.fs.S3FileSystem", dict)
-    given = PyArrowFileIO(table.table.io.properties | {"s3.region": "unused"}).fs_by_scheme("s3", "bucket")
-    assert (given["request_timeout"], given["retry_strategy"].max_attempts) == (600, 10)
+    given = ProfileFileIO(table.table.io.properties | {"s3.region": "unused"}).fs_by_scheme("s3", "bucket")
+    assert (given["request_timeout"], given["retry_strategy"].max_attempts) == (16, 10)

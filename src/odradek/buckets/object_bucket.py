@@ -6,7 +6,7 @@ Large objects use multipart uploads. An interrupted upload leaves parts but no o
 
 from __future__ import annotations
 
-import time
+import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import timedelta
@@ -19,10 +19,10 @@ from odradek.base.install_hint import install_command
 from odradek.buckets.bucket import StoredObject
 from odradek.buckets.bucket_store import CHUNK_BYTES
 from odradek.buckets.object_errors import translated
-from odradek.buckets.upload_timeouts import UploadTimeouts
-from odradek.storage.tiered.store import NotInStore, StoreRefused, StoreUnavailable
+from odradek.storage.tiered.store import NotInStore, StoreRefused
 from odradek.storage.tiered.store_response import reason
 from odradek.tables.s3_access import s3_arguments
+from odradek.tables.upload_timeouts import UploadTimeouts
 
 if TYPE_CHECKING:
     from obstore.store import ObjectStore, S3Store
@@ -74,10 +74,17 @@ class ObjectBucket:
                 raise StoreRefused(f"{url} cannot be used: {reason(str(error))}") from error
 
         @cache
-        def uploads(timeout_s: float) -> ObjectStore:
+        def open_for_uploads(timeout_s: float) -> ObjectStore:
             """The library has one timeout for each client. A request that runs into it is repeated at least once."""
             timeout = timedelta(seconds=timeout_s)
             return open_store(timeout, UPLOAD_RETRIES_MAX, max(RETRY_TIMEOUT, timeout + RETRY_MARGIN))
+
+        lock = threading.Lock()
+
+        def uploads(timeout_s: float) -> ObjectStore:
+            """Concurrent uploads would each open a client, which loads the system's certificates."""
+            with lock:
+                return open_for_uploads(timeout_s)
 
         self._store = open_store(REQUEST_TIMEOUT, RETRIES_MAX, RETRY_TIMEOUT)
         self._uploads = uploads
@@ -87,9 +94,8 @@ class ObjectBucket:
         import obstore
 
         is_large = size > CHUNK_BYTES
-        timeout_s, started_s = self._upload_timeouts.timeout_s(size), time.monotonic()
         try:
-            with translated(self._url):
+            with self._upload_timeouts.attempt(size) as timeout_s, translated(self._url):
                 obstore.put(
                     self._uploads(timeout_s),
                     name,
@@ -100,10 +106,6 @@ class ObjectBucket:
                 )
         except NotInStore as error:
             raise StoreRefused(f"cannot write to {self._url}: the bucket does not exist") from error
-        except StoreUnavailable:
-            self._upload_timeouts.note_failure(size, timeout_s, time.monotonic() - started_s)
-            raise
-        self._upload_timeouts.note_success(size, time.monotonic() - started_s)
 
     def size(self, name: str) -> int:
         import obstore

@@ -33,7 +33,6 @@ from odradek.tables.durable_files import make_directories
 from odradek.tables.file_names import naming_properties
 from odradek.tables.layout import TYPED_PROPERTY, Layout
 from odradek.tables.log_position import LogPosition
-from odradek.tables.object_stores import UPLOAD_TIMEOUT
 from odradek.tables.profile_file_io import PROFILE_IO, S3_SCHEMES
 from odradek.tables.projection import has_null_struct_collection
 from odradek.tables.snapshot_expiry import MAX_AGE_PROPERTY, MIN_COUNT_PROPERTY
@@ -320,7 +319,6 @@ def open_catalog(properties: Mapping[str, str]) -> Catalog:
         properties = {**properties, **DURABLE_IO_PROPERTIES}
     catalog = load_catalog(CATALOG_NAME, **properties)
     # pyiceberg's own configuration takes precedence.
-    catalog.properties.setdefault("s3.request-timeout", str(UPLOAD_TIMEOUT.total_seconds()))
     catalog.properties.setdefault("s3.retry-strategy-impl", f"{__name__}.{s3_retry_strategy.__name__}")
     if warehouse.partition("://")[0] in S3_SCHEMES:
         catalog.properties.setdefault("py-io-impl", PROFILE_IO)

@@ -26,7 +26,9 @@ _RETRIES: Final[RetryConfig] = {
 }
 
 
-def object_store(url: str, environment: Mapping[str, str], retries: RetryConfig | None = None) -> ObjectStore:
+def object_store(
+    url: str, environment: Mapping[str, str], retries: RetryConfig | None = None, timeout: timedelta = UPLOAD_TIMEOUT
+) -> ObjectStore:
     """Open the bucket at `url`. The library reads the credentials from the environment.
 
     Raises:
@@ -39,9 +41,7 @@ def object_store(url: str, environment: Mapping[str, str], retries: RetryConfig 
         region = location_of(environment).region
         arguments = s3_arguments(bucket := url.removeprefix("s3://"), {"region": region} if region else {}, environment)
         is_plain = arguments["config"].get("endpoint", "").startswith("http://")
-        return S3Store(
-            bucket, **arguments, client_options={"allow_http": is_plain, "timeout": UPLOAD_TIMEOUT}, retry_config=retries or _RETRIES
-        )
+        return S3Store(bucket, **arguments, client_options={"allow_http": is_plain, "timeout": timeout}, retry_config=retries or _RETRIES)
     # A local emulator has no TLS. Its address may also be embedded in a service account key.
     has_plain_address = any("http://" in value for name, value in environment.items() if name.startswith(_VARIABLES))
-    return from_url(url, client_options={"allow_http": has_plain_address, "timeout": UPLOAD_TIMEOUT}, retry_config=retries or _RETRIES)
+    return from_url(url, client_options={"allow_http": has_plain_address, "timeout": timeout}, retry_config=retries or _RETRIES)

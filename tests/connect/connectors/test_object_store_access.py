@@ -2,6 +2,7 @@
 
 import json
 import os
+import threading
 import time
 from datetime import UTC, datetime, timedelta
 from itertools import count
@@ -14,7 +15,7 @@ from odradek.connect.connectors.s3.settings import BucketSettings
 from odradek.connect.connectors.s3.sink import S3Sink
 from odradek.connect.connectors.s3.store import store_of
 from odradek.connect.plugin.settings import settings_from
-from odradek.tables import s3_access
+from odradek.tables import s3_access, upload_timeouts
 from odradek.tables.catalog import catalog_properties
 from odradek.tables.destination import destination
 from odradek.tables.iceberg_table import IcebergTable
@@ -30,6 +31,8 @@ class Cloud:
 
     def __init__(self):
         self.failures, self.uploads, self.delay_s, self._numbers = [], [], 0, count(1)
+        # The next upload gets no response until this event is set.
+        self.stall = None
 
     def __call__(self, asked):
         if asked.path.startswith("/archive"):
@@ -38,6 +41,10 @@ class Cloud:
                 return Answer(200, f"<{tag}><UploadId>1</UploadId><ETag>1</ETag></{tag}>".encode())
             if asked.method == "HEAD":
                 return Answer(404)
+            if stall := self.stall:
+                self.stall = None
+                stall.wait()
+                return SLOW_DOWN
             if self.failures and (failure := self.failures.pop(0)):
                 return failure
             time.sleep(self.delay_s)
@@ -125,6 +132,42 @@ def test_an_upload_outlasts_throttling(cloud, user):
     cloud.set(**KEYS)
     cloud.failures = [SLOW_DOWN] * 6
     assert signer(cloud, user()) == "ENVIRONMENT"
+
+
+def sink():
+    config = {"s3.bucket.name": "archive", "format.class": "JsonFormat", "flush.size": "1"}
+    return lambda: try_sink(S3Sink, config, [0])
+
+
+@pytest.mark.parametrize("user", [sink, iceberg])
+def test_an_upload_without_a_response_is_repeated(cloud, monkeypatch, user):
+    monkeypatch.setattr(upload_timeouts, "TIMEOUTS_S", (0.5, 1.0, 64.0))
+    cloud.set(**KEYS)
+    cloud.stall = stall = threading.Event()
+    uploading = threading.Thread(target=user(), daemon=True)
+    uploading.start()
+    try:
+        wait_until(lambda: not uploading.is_alive(), "the upload")
+        assert (cloud.stall, len(cloud.uploads)) == (None, 1)
+    finally:
+        stall.set()
+
+
+def test_an_iceberg_upload_that_ran_out_of_time_gives_the_next_one_longer(cloud, monkeypatch):
+    monkeypatch.setattr(upload_timeouts, "TIMEOUTS_S", (0.5, 1.0, 64.0))
+    monkeypatch.setattr("odradek.tables.profile_file_io._upload_timeouts", timeouts := upload_timeouts.UploadTimeouts())
+    monkeypatch.setattr("odradek.tables.iceberg_table.S3_ATTEMPTS_MAX", 0)
+    cloud.set(**KEYS)
+    cloud.stall = stall = threading.Event()
+    upload = iceberg()
+    try:
+        with pytest.raises(OSError, match="Timeout"):
+            upload()
+    finally:
+        stall.set()
+
+    assert timeouts.timeout_s(8 << 20) == 64
+    assert signer(cloud, upload) == "ENVIRONMENT"
 
 
 def test_an_upload_may_take_longer_than_a_read(cloud, monkeypatch):

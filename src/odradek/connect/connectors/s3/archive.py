@@ -110,7 +110,8 @@ class Archive:
         # The library has no conditional multipart upload, and a single request for a large object would time out.
         if mode != "overwrite" and self._has_conditions and len(content) <= part_size:
             try:
-                obstore.put(self._store, path, content, mode=mode, use_multipart=False)
+                with self._stores.sending(len(content)) as store:
+                    obstore.put(store, path, content, mode=mode, use_multipart=False)
             except AlreadyExistsError, PreconditionError:
                 return False
             except (BaseError, NotImplementedError) as error:
@@ -121,7 +122,8 @@ class Archive:
                 return True
         if mode == "create" and self._exists(path):
             return False
-        obstore.put(self._store, path, content, use_multipart=len(content) > part_size, chunk_size=part_size, max_concurrency=PARTS_MAX)
+        with self._stores.sending(len(content)) as store:
+            obstore.put(store, path, content, use_multipart=len(content) > part_size, chunk_size=part_size, max_concurrency=PARTS_MAX)
         return True
 
     def _exists(self, path: str) -> bool:
@@ -129,7 +131,8 @@ class Archive:
         from obstore.exceptions import PermissionDeniedError
 
         try:
-            obstore.head(self._store, path)
+            with self._stores.sending(0) as store:
+                obstore.head(store, path)
         except FileNotFoundError, PermissionDeniedError:
             # S3 returns status 403 for a missing object if the user may not list the bucket.
             return False

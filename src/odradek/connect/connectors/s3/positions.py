@@ -62,7 +62,8 @@ class PositionObjects:
         from obstore.exceptions import BaseError, PermissionDeniedError
 
         try:
-            obstore.put(self._stores.current(), path, text.encode(), use_multipart=False)
+            with self._stores.sending(len(text)) as store:
+                obstore.put(store, path, text.encode(), use_multipart=False)
         except PermissionDeniedError as error:
             remedy = f"Allow s3:PutObject and s3:GetObject on {self._folder}/*, or set positions.enabled=false"
             raise ConnectError(f"The sink stores its progress in {path}, but the bucket denies that. {remedy}") from error

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
+from contextlib import contextmanager
 from datetime import timedelta
 from os import environ
 from pathlib import Path
@@ -19,6 +21,7 @@ from odradek.net.renewing_tls import file_versions
 from odradek.storage.tiered.store_response import reason
 from odradek.tables.object_stores import OBJECT_SCHEMES, UPLOAD_TIMEOUT, object_store
 from odradek.tables.s3_access import VIRTUAL_HOSTED, aws_variables, endpoint_of, location_of, s3_arguments
+from odradek.tables.upload_timeouts import UploadTimeouts
 
 RETRY_TIMEOUT: Final = timedelta(minutes=1)
 # The library has one exception class for throttling, server errors, timeouts and lost connections. S3 reports the last two codes as 400.
@@ -49,7 +52,7 @@ def client_options(settings: BucketSettings) -> dict[str, Any]:
     """The store's HTTP options. Raises SettingError for TLS settings that the library cannot apply."""
     configured = endpoint_of(aws_variables(environ)) if settings.aws_access_key_id else location_of(environ).endpoint
     is_plaintext = (settings.store_url or configured or "").startswith("http://")
-    options: dict[str, Any] = {"allow_http": is_plaintext, "timeout": UPLOAD_TIMEOUT}
+    options: dict[str, Any] = {"allow_http": is_plaintext}
     if settings.s3_proxy_url:
         options["proxy_url"] = _proxy_url(settings)
     if not settings.has_tls_settings:
@@ -64,8 +67,8 @@ def client_options(settings: BucketSettings) -> dict[str, Any]:
     return options | ({} if tls.ca_file is None else {"root_certificate": Path(tls.ca_file).read_text()})
 
 
-def store_of(settings: BucketSettings) -> Any:
-    """The store; it connects with the first request. Raises SettingError or OdradekError."""
+def store_of(settings: BucketSettings, timeout: timedelta = UPLOAD_TIMEOUT) -> Any:
+    """The store, with a timeout for each request. It connects with the first one. Raises SettingError or OdradekError."""
     try:
         from obstore.store import LocalStore, S3Store
     except ImportError as error:
@@ -83,14 +86,14 @@ def store_of(settings: BucketSettings) -> Any:
         **({} if provider else keys),
         **encryption_options(settings),
     }
-    http: Any = client_options(settings)
+    http: Any = client_options(settings) | {"timeout": timeout}
     if url.startswith("file://"):
         return LocalStore(f"{url.removeprefix('file://')}/{settings.s3_bucket_name}", mkdir=True)
     retries: Any = {"max_retries": settings.s3_part_retries, "retry_timeout": RETRY_TIMEOUT}
     options: Any = {name: value for name, value in given.items() if value}
     try:
         if url in OBJECT_SCHEMES:
-            return object_store(f"{url}{settings.s3_bucket_name}", environ, retries)
+            return object_store(f"{url}{settings.s3_bucket_name}", environ, retries, timeout)
         arguments: dict[str, Any] = s3_arguments(settings.s3_bucket_name, options, environ) | (
             {"credential_provider": provider} if provider else {}
         )
@@ -105,16 +108,28 @@ class RenewingStore:
 
     def __init__(self, settings: BucketSettings) -> None:
         self._settings, self._files = settings, [settings.tls_ca_file] if settings.tls_ca_file else []
-        self._versions, self._store = file_versions(self._files), store_of(settings)
+        self._versions = file_versions(self._files)
+        # The library has one timeout for each client.
+        self._stores = {UPLOAD_TIMEOUT: store_of(settings)}
+        self._upload_timeouts = UploadTimeouts()
 
-    def current(self) -> Any:
+    def current(self, timeout: timedelta = UPLOAD_TIMEOUT) -> Any:
         """Raises RetriableError while the file is unusable."""
         if (versions := file_versions(self._files)) != self._versions:
+            self._stores, self._versions = {}, versions
+        stores = self._stores
+        if timeout not in stores:
             try:
-                self._store, self._versions = store_of(self._settings), versions
+                stores[timeout] = store_of(self._settings, timeout)
             except SettingError as error:
                 raise RetriableError(str(error)) from error
-        return self._store
+        return stores[timeout]
+
+    @contextmanager
+    def sending(self, size: int) -> Iterator[Any]:
+        """The store for one request or upload of `size` bytes, which times out soon if it stalls. Raises RetriableError."""
+        with self._upload_timeouts.attempt(size) as timeout_s:
+            yield self.current(timedelta(seconds=timeout_s))
 
 
 def store_failure(what: str, error: Exception) -> Exception:

@@ -1,12 +1,16 @@
-"""Chooses the timeout of an upload's requests from their size, and from how the earlier ones have fared. This module is pure.
+"""Chooses the timeout of an upload's requests from their size, and from how the earlier ones have fared.
 
 A store can accept a request and never respond. A small upload is then repeated after four seconds. A slow link must work too, so each
 upload that runs out of time gives the next ones of its size four times as long, until they are fast again.
+The backup, tiered storage, the S3 sink and Iceberg tables all use it.
 """
 
 from __future__ import annotations
 
+import time
 from bisect import bisect_left
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Final, final
 
 from odradek.tables.object_stores import UPLOAD_TIMEOUT
@@ -28,6 +32,17 @@ class UploadTimeouts:
 
     def timeout_s(self, size: int) -> float:
         return TIMEOUTS_S[self._steps[bisect_left(SIZES_MAX, size)]]
+
+    @contextmanager
+    def attempt(self, size: int) -> Iterator[float]:
+        """Yields the timeout for one upload, and notes how that ends."""
+        timeout_s, started_s = self.timeout_s(size), time.monotonic()
+        try:
+            yield timeout_s
+        except Exception:
+            self.note_failure(size, timeout_s, time.monotonic() - started_s)
+            raise
+        self.note_success(size, time.monotonic() - started_s)
 
     def note_failure(self, size: int, timeout_s: float, elapsed_s: float) -> None:
         if elapsed_s >= timeout_s:
