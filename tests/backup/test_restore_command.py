@@ -247,6 +247,12 @@ def test_original_and_its_replacement_are_observed_but_an_unrelated_cluster_is_n
     assert has_advanced(histories["original/0"], listing(original=[0, 8, 16, 24]))
 
 
+def test_restore_starts_without_asyncio():
+    program = "import sys, odradek.cli.backup.restore; sys.exit('asyncio' in sys.modules)"
+
+    assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 0
+
+
 def test_commands_need_no_library_of_the_table_formats(backup, tmp_path):
     program = (
         "import sys; sys.modules.update(dict.fromkeys(['pyiceberg', 'pyarrow', 'pandas', 'numpy'])); "

@@ -97,7 +97,7 @@ class Restore:
         with ExitStack() as locks:
             targets = []
             for node in nodes:
-                target = RestoredLogs(node, self._state.topics, clock, rng, OPEN_FILES_MAX // len(nodes))
+                target = RestoredLogs(node, self._state.topics, clock, rng, OPEN_FILES_MAX // len(nodes), self._threads)
                 locks.callback(target.release)
                 target.open(self.image)
                 targets.append(target)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Sequence
+from concurrent.futures import Executor
 from dataclasses import dataclass
 from functools import cache, partial
 from typing import final
@@ -61,7 +62,9 @@ def replicas_on(image: MetadataImage, node_id: int) -> list[PartitionKey]:
 class RestoredLogs:
     """Locks the node's formatted directories until `release`. Every method can raise `StorageFailure` and `OSError`."""
 
-    def __init__(self, node: NodeDirectories, topics: Topics, clock: Clock, rng: random.Random, open_files_max: int) -> None:
+    def __init__(
+        self, node: NodeDirectories, topics: Topics, clock: Clock, rng: random.Random, open_files_max: int, threads: Executor
+    ) -> None:
         self.node = node
         self._topics = topics
         # With the metadata directory, this would reject logs that have no metadata log yet.
@@ -69,7 +72,7 @@ class RestoredLogs:
             node.filesystem, node.log_paths, clock, rng, node_id=node.node_id, open_files_max=open_files_max
         )
         self.logs: dict[PartitionKey, Log] = {}
-        self._write_behind = WriteBehind()
+        self._write_behind = WriteBehind(threads)
 
     def open(self, image: MetadataImage) -> None:
         """Recover the logs of an earlier attempt, and create the others."""

@@ -6,6 +6,7 @@ A dynamic quorum (kraft.version 1) stores its voters in the log. `controller.quo
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING
 
 from odradek.base.identifiers import Uuid
 from odradek.config.broker.listeners import Endpoint
@@ -18,8 +19,11 @@ from odradek.config.broker.node_settings import (
 from odradek.config.broker.own_settings import CONTROLLER_ADDRESSES
 from odradek.config.broker.quorum_addresses import parse_bootstrap_servers, parse_initial_controllers, parse_voters
 from odradek.config.settings import Settings
-from odradek.net.peer_client import Address
 from odradek.raft.voters import Voter, VoterEndpoint, VoterKey, VoterSet
+
+# That module loads asyncio, which the commands that only format a directory do not need.
+if TYPE_CHECKING:
+    from odradek.net.peer_client import Address
 
 
 def static_voters(settings: Settings) -> VoterSet | None:
@@ -62,6 +66,8 @@ def bootstrap_controllers(settings: Settings) -> tuple[VoterEndpoint, ...]:
 
 def known_addresses(settings: Settings) -> dict[int, Address]:
     """The addresses from `odradek.controller.addresses`, which override those controllers' own endpoints."""
+    from odradek.net.peer_client import Address
+
     return {node_id: Address(where.host, where.port) for node_id, where in parse_voters(settings[CONTROLLER_ADDRESSES]).items()}
 
 
@@ -69,6 +75,8 @@ def controller_address(
     node_id: int, endpoints: Sequence[VoterEndpoint], listener_names: Sequence[str], known: Mapping[int, Address]
 ) -> Address:
     """Return a controller's address: its entry in `known`, else its first endpoint in `listener_names`, else its first endpoint."""
+    from odradek.net.peer_client import Address
+
     if node_id in known:
         return known[node_id]
     end = next((end for end in endpoints if end.name in listener_names), endpoints[0])
