@@ -6,7 +6,7 @@
   the whole command. rclone, with its defaults, then downloads the backup's objects to a folder and uploads them again. CPU and peak
   memory are those of the one process, including its start. The node's CPU for serving the backup has its own column. Unlike the restore,
   rclone does not fsync. The first case is repeated with a tenth of the data, for the memory.
-- latency: `benchmarks.standby`'s load, in rounds of one backup interval. The service is suspended in every other round. In the control,
+- latency: `paired_latency.py`, in rounds of one backup interval. The service is suspended in half of the rounds. In the control,
   it and MinIO run at idle priority, which is the closest to another machine.
 
 It needs `minio` and `rclone` on the PATH (conda-forge: minio-server, rclone), and a checkout that is compiled (`make compile`).
@@ -32,7 +32,8 @@ from benchmarks.brokers.minio import RCLONE, Minio, minio
 from benchmarks.brokers.odradek_install import NotMeasurable
 from benchmarks.load.generator import LoadPlan, run_load
 from benchmarks.load.request_frames import batch_of_size, produce_error_positions, produce_frames
-from benchmarks.standby import ENVIRONMENT, ODRADEK, QUICK, Effort, compared_latency, give_idle_priority, region
+from benchmarks.paired_latency import QUICK_ROUNDS, ROW_S_DEFAULT, Rounds, Setup, compared_latency, latency_table
+from benchmarks.standby import ENVIRONMENT, ODRADEK, give_idle_priority, region
 from benchmarks.topics import create_topic
 from odradek.backup.gaps import INTERVAL_MS_DEFAULT
 from odradek.backup.histories import histories_in
@@ -45,7 +46,6 @@ TOPIC: Final = "orders"
 VALUE_BYTES: Final = 200
 WAIT_S_MAX: Final = 600.0
 POLL_S: Final = 0.1
-LATENCY_EFFORT: Final = Effort(latency_rounds=3, latency_round_s=INTERVAL_MS_DEFAULT / 1_000)
 
 
 class Case(NamedTuple):
@@ -153,32 +153,29 @@ def _cells(own: Usage, rclone: Usage, megabytes: float) -> str:
     return f"{rates} | {cpu} | {own.peak_mb:.0f}"
 
 
-def copy_rows(is_quick: bool) -> Iterator[str]:
+def copy_rows(options: argparse.Namespace) -> Iterator[str]:
     yield "| | MB/s | rclone | ratio | CPU ms per MB | rclone | ratio | peak memory, MB | node's CPU ms per MB |"
     yield "|---|--:|--:|--:|--:|--:|--:|--:|--:|"
     for case in CASES:
         with tempfile.TemporaryDirectory(prefix="odradek-benchmark-") as directory:
-            megabytes = case.megabytes // QUICK_DIVISOR if is_quick else case.megabytes
+            megabytes = case.megabytes // QUICK_DIVISOR if options.quick else case.megabytes
             yield from _copy_lines(case._replace(megabytes=megabytes), Path(directory))
 
 
-def latency_rows(is_quick: bool) -> Iterator[str]:
-    effort = QUICK if is_quick else LATENCY_EFFORT
-    yield "| Produce p99 | backup suspended, ms | backup running, ms | ratio | primary's CPU per write, ratio |\n|---|--:|--:|--:|--:|"
-    yield f"| one node | {_latency_cells(effort, 1, is_control=False)} |"
-    yield f"| three nodes | {_latency_cells(effort, 3, is_control=False)} |"
-    yield f"| three nodes, backup at idle priority | {_latency_cells(effort, 3, is_control=True)} |"
+def latency_rows(options: argparse.Namespace) -> Iterator[str]:
+    rounds = QUICK_ROUNDS if options.quick else Rounds(round_s=INTERVAL_MS_DEFAULT / 1_000, row_s_max=options.row_seconds)
+    return latency_table(lambda setup: _latency_cells(rounds, setup))
 
 
-def _latency_cells(effort: Effort, nodes: int, *, is_control: bool) -> str:
+def _latency_cells(rounds: Rounds, setup: Setup) -> str:
     with (
         tempfile.TemporaryDirectory(prefix="odradek-benchmark-") as directory,
         minio(Path(directory)) as server,
-        region(nodes) as primary,
+        region(setup.nodes, settings=setup.settings) as primary,
         _service(server, primary.near) as service,
     ):
         _await_point(server, 0)
-        if is_control:
+        if setup.is_control:
             give_idle_priority(service.pid)
             give_idle_priority(server.process_id)
         is_suspended = False
@@ -192,7 +189,7 @@ def _latency_cells(effort: Effort, nodes: int, *, is_control: bool) -> str:
                 _await_point(server, changed_ms)
             is_suspended = is_held
 
-        return compared_latency(primary, nodes, effort, hold)
+        return compared_latency(primary.broker, setup.nodes, rounds, hold)
 
 
 ROWS: Final = {"copy": copy_rows, "latency": latency_rows}
@@ -202,12 +199,13 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="benchmarks.backup", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--rows", default=",".join(ROWS), help=f"some of {', '.join(ROWS)}; default: all")
     parser.add_argument("--quick", action="store_true", help="check that it works; do not quote these figures")
+    parser.add_argument("--row-seconds", type=float, default=ROW_S_DEFAULT, help="the most for one row of latency")
     options = parser.parse_args(arguments)
     if interpreted := [name for name in hot_modules() if not is_compiled(name)]:
         print(f"{len(interpreted)} hot modules run interpreted (make compile): do not quote these figures", file=sys.stderr)
     try:
         for name in options.rows.split(","):
-            for line in ROWS[name](options.quick):
+            for line in ROWS[name](options):
                 print(line, flush=True)
             print()
     except NotMeasurable as reason:

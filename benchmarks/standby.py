@@ -6,8 +6,8 @@
   settings. A mirror runs next to the target or next to the source. It is first warmed without the delay, and the time ends when the last
   record can be read in the target. CPU is that of both nodes and the mirror together. The figures are medians of three backlogs.
 - latency: the p99 of 1 KiB produce requests with acks=all at 1,000 a second, on primaries of one and three nodes. The standby is cut off
-  in every other round. It shares the machine, so its CPU use is part of the difference. In the control, the standby and the link run
-  with Linux's idle priority: they get only the CPU time that the primary leaves, which is the closest to another machine.
+  in half of the rounds (`paired_latency.py`). It shares the machine, so its CPU use is part of the difference. In the control, it and the
+  link run with Linux's idle priority: they get only the CPU time that the primary leaves, as if on another machine.
 - idle: the CPU use of two single nodes with 4,000 partitions, of which one gets a record every second.
 - promotion: the time from the start of `odradek standby promote` to the first acknowledged record and committed offset, with three nodes
   a side.
@@ -28,7 +28,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -37,10 +37,9 @@ from benchmarks.brokers.candidates import Broker
 from benchmarks.brokers.connect_workers import CONNECT_VERSION, JAVA, OWN, Mirror
 from benchmarks.brokers.long_link import HOST, LongLink
 from benchmarks.brokers.odradek_install import CHECKOUT, NotMeasurable
-from benchmarks.latency_histogram import LatencyHistogram
 from benchmarks.load.generator import LoadPlan, run_load
-from benchmarks.load.request_frames import batch_of_size, produce_error_positions, produce_frames, single_record_batch
-from benchmarks.produce_while_cleaning import together
+from benchmarks.load.request_frames import batch_of_size, produce_error_positions, produce_frames
+from benchmarks.paired_latency import QUICK_ROUNDS, ROW_S_DEFAULT, Rounds, Setup, compared_latency, latency_table
 from benchmarks.topics import create_topic, create_topics
 from odradek.base.identifiers import LATEST_TIMESTAMP, TopicPartition
 from odradek.base.interpreted import hot_modules, is_compiled
@@ -62,6 +61,8 @@ BACKLOG_MB_MAX: Final = 600.0
 WAIT_S_MAX: Final = 120.0
 STANDBY: Final = "standby"
 IDLE_TOPIC_PARTITIONS: Final = 20
+# A standby takes a point once a second.
+LATENCY_ROUNDS: Final = Rounds(round_s=2.0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,16 +72,12 @@ class Effort:
     warm_s: float = 20.0
     backlog_s: float = 6.0
     backlogs: int = 3
-    latency_rounds: int = 6
-    latency_rate: int = 1_000
-    latency_round_s: float = 2.5
+    latency: Rounds = LATENCY_ROUNDS
     idle_topics: int = 200
     idle_s: int = 60
 
 
-QUICK: Final = Effort(
-    warm_s=1.0, backlog_s=1.0, backlogs=1, latency_rounds=1, latency_rate=100, latency_round_s=1.0, idle_topics=2, idle_s=1
-)
+QUICK: Final = Effort(warm_s=1.0, backlog_s=1.0, backlogs=1, latency=QUICK_ROUNDS, idle_topics=2, idle_s=1)
 
 
 class Region(NamedTuple):
@@ -99,12 +96,13 @@ class Rate(NamedTuple):
 
 
 @contextmanager
-def region(nodes: int = 1, standby_of: Region | None = None) -> Iterator[Region]:
+def region(nodes: int = 1, standby_of: Region | None = None, settings: Sequence[str] = ()) -> Iterator[Region]:
     port, far_port = free_port(), free_port()
     with tempfile.TemporaryDirectory(prefix="odradek-benchmark-") as directory:
         command = [*ODRADEK, "up", "--data", f"{directory}/data", "--nodes", str(nodes), "--port", str(port)]
         command += ["--advertise", f"{HOST}:{far_port}", "--set", "group.initial.rebalance.delay.ms=0"]
         command += [] if standby_of is None else ["--set", f"odradek.standby.of={standby_of.far}"]
+        command += [f"--set={setting}" for setting in settings]
         log = Path(directory, "log")
         with log.open("wb") as output, LongLink({far_port + index: port + index for index in range(nodes)}) as link:
             process = subprocess.Popen(command, env=ENVIRONMENT, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
@@ -220,28 +218,24 @@ def copy_rows(effort: Effort) -> Iterator[str]:
 
 
 @contextmanager
-def _pair(primary_nodes: int, standby_nodes: int) -> Iterator[tuple[Region, Region]]:
+def _pair(primary_nodes: int, standby_nodes: int, settings: Sequence[str] = ()) -> Iterator[tuple[Region, Region]]:
     """A standby that follows a primary whose nodes all lead partitions."""
-    with region(primary_nodes) as primary:
+    with region(primary_nodes, settings=settings) as primary:
         create_topics(primary.broker, [TOPIC], PARTITIONS, replication_factor=primary_nodes)
         primary.link.round_trip_s = ROUND_TRIP_S
         _write_and_commit(primary.near)
-        with region(standby_nodes, primary) as standby:
+        with region(standby_nodes, primary, settings) as standby:
             _odradek("standby", "status", "--wait", "-b", standby.near)
             yield primary, standby
 
 
 def latency_rows(effort: Effort) -> Iterator[str]:
-    yield "| Produce p99 on the primary | standby cut off, ms | standby following, ms | Ratio | primary's CPU per write, ratio |"
-    yield "|---|--:|--:|--:|--:|"
-    yield f"| 1 node | {_latency_cells(effort, 1, is_control=False)} |"
-    yield f"| 3 nodes | {_latency_cells(effort, 3, is_control=False)} |"
-    yield f"| 3 nodes, standby at idle priority | {_latency_cells(effort, 3, is_control=True)} |"
+    return latency_table(lambda setup: _latency_cells(effort.latency, setup))
 
 
-def _latency_cells(effort: Effort, nodes: int, *, is_control: bool) -> str:
-    with _pair(nodes, 1) as (primary, standby):
-        if is_control:
+def _latency_cells(rounds: Rounds, setup: Setup) -> str:
+    with _pair(setup.nodes, 1, setup.settings) as (primary, standby):
+        if setup.is_control:
             assert standby.broker.process_id is not None
             give_idle_priority(standby.broker.process_id)
             primary.link.loop.call_soon_threadsafe(os.sched_setscheduler, 0, os.SCHED_IDLE, os.sched_param(0))
@@ -251,33 +245,7 @@ def _latency_cells(effort: Effort, nodes: int, *, is_control: bool) -> str:
             if not is_held:
                 _odradek("standby", "status", "--wait", "-b", standby.near)
 
-        return compared_latency(primary, nodes, effort, hold)
-
-
-def compared_latency(primary: Region, nodes: int, effort: Effort, hold: Callable[[bool], None]) -> str:
-    """The cells of a row. `hold` cuts the follower off, or lets it catch up."""
-    primary.broker.replicas = range(1, nodes + 1)
-    create_topic(primary.broker, "timed", 1)
-    plan = LoadPlan(
-        frames=produce_frames("timed", 1, single_record_batch(1_024)),
-        connections=10,
-        in_flight=1,
-        measured_s=effort.latency_round_s,
-        warm_s=0.3,
-        rate=effort.latency_rate,
-        checked_positions=produce_error_positions("timed"),
-    )
-    latencies: dict[bool, list[LatencyHistogram]] = {True: [], False: []}
-    cpu_s_per_write: dict[bool, list[float]] = {True: [], False: []}
-    for is_held in (False, True) * effort.latency_rounds:
-        hold(is_held)
-        started_cpu_s = primary.broker.cpu_s()
-        outcome = run_load(primary.broker, plan)
-        cpu_s_per_write[is_held].append((primary.broker.cpu_s() - started_cpu_s) / outcome.responses_total)
-        latencies[is_held].append(outcome.latencies)
-    alone_ms, followed_ms = (together(latencies[is_held]).percentile_ns(99) / 1e6 for is_held in (True, False))
-    cpu_ratio = statistics.median(cpu_s_per_write[False]) / statistics.median(cpu_s_per_write[True])
-    return f"{alone_ms:.2f} | {followed_ms:.2f} | {followed_ms / alone_ms:.2f} | {cpu_ratio:.2f}"
+        return compared_latency(primary.broker, setup.nodes, rounds, hold)
 
 
 def give_idle_priority(root_id: int) -> None:
@@ -340,11 +308,13 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="benchmarks.standby", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--rows", default=",".join(ROWS), help=f"some of {', '.join(ROWS)}; default: all")
     parser.add_argument("--quick", action="store_true", help="check that it works; do not quote these figures")
+    parser.add_argument("--row-seconds", type=float, default=ROW_S_DEFAULT, help="the most for one row of latency")
     options = parser.parse_args(arguments)
+    effort = QUICK if options.quick else Effort(latency=replace(LATENCY_ROUNDS, row_s_max=options.row_seconds))
     if interpreted := [name for name in hot_modules() if not is_compiled(name)]:
         print(f"{len(interpreted)} hot modules run interpreted (make compile): do not quote these figures", file=sys.stderr)
     for name in options.rows.split(","):
-        for line in ROWS[name](QUICK if options.quick else Effort()):
+        for line in ROWS[name](effort):
             print(line, flush=True)
         print()
     return 0
