@@ -111,8 +111,14 @@ class Site:
         return max(backup.point_ms or 0 for backup in status.backups)
 
     async def next_incomplete_point(self):
+        """The status has the first one before the bucket does."""
         called_ms = self.now_ms
-        status = await self.east.until("back up a part", lambda status: (status.backups[0].incomplete_point_ms or 0) > called_ms)
+
+        def is_stored(status):
+            point_ms = status.backups[0].incomplete_point_ms or 0
+            return point_ms > called_ms and any(f"-{point_ms}-" in name for name in self.bucket.content)
+
+        status = await self.east.until("back up a part", is_stored)
         return status.backups[0].incomplete_point_ms
 
     async def problem(self):

@@ -1,12 +1,14 @@
-"""An offline or corrupt partition does not stop the backup of the others, and whatever uses such a point names what it lacks."""
+"""An offline or corrupt partition does not stop the backup of the others, and a restore that needs it fails by default."""
 
 import asyncio
 import json
 import random
+import shutil
 from unittest.mock import patch
 
 import pytest
 
+from odradek.backup.errors import IncompletePoint
 from odradek.backup.histories import histories_in
 from odradek.backup.incomplete_restore import OFFLINE_OFFSETS
 from odradek.backup.names import point_time_text
@@ -14,9 +16,12 @@ from odradek.backup.packing import Sizes
 from odradek.backup.restore import Restore
 from odradek.backup.verification import Verification
 from odradek.base.identifiers import TopicPartition
+from odradek.cli.backup.restore_incomplete import incomplete_point_failures
 from odradek.cli.main import argument_parser
+from odradek.cli.problems import CommandFailed
 from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.health.backup import backup_problem
+from odradek.standby.status import backup_statuses
 from tests.backup.site import Site
 from tests.backup.test_points import COMPACTED, large
 from tests.backup.test_topic_restore import restore
@@ -61,7 +66,11 @@ def test_healthy_topics_are_backed_up_while_a_partition_is_offline(tmp_path):
             site.write_folder(tmp_path / "bucket")
 
             assert not any("lacks" in warning for warning in (await restore(site, target="old", is_dry_run=True)).warnings)
-            warnings = (await restore(site, topic="scratch", target="old", is_dry_run=True)).warnings
+            with pytest.raises(IncompletePoint, match="lacks scratch-0 from offset 20") as raised:
+                await restore(site, topic="scratch", target="old")
+            assert raised.value.complete_ms == times_ms[0]
+            assert not any(topic.name.startswith("old") for topic in site.east.image.topics.by_id.values())
+            warnings = (await restore(site, topic="scratch", target="old", is_dry_run=True, allows_incomplete=True)).warnings
             assert warnings[0].startswith("the point lacks scratch-0 from offset 20")
 
             await site.east.start()
@@ -78,11 +87,50 @@ def test_healthy_topics_are_backed_up_while_a_partition_is_offline(tmp_path):
     assert f"lacks scratch-0 from offset 20; {hint}" in " ".join((listed.out + listed.err).split())
     (span,) = json.loads(output_of("backup", "list", str(bucket), "-o", "json"))["incomplete"]
     assert span["lacking"] == [{"topic": "scratch", "partition": 0, "offset": 20}]
-    restored = output_of("backup", "restore", str(bucket), "--data", str(tmp_path / "data"), "--rehearse")
-    assert "warning: the point lacks scratch-0 from offset 20" in restored
-    assert hint in restored
+    for at in ("", " --at latest", " --at=0s"):
+        rejected = run_line(f"odradek backup restore {bucket}{at} --data {tmp_path}/data --rehearse")
+        assert (rejected.code, "lacks scratch-0 from offset 20" in rejected.err, (tmp_path / "data").exists()) == (1, True, False)
+        complete, accepting = [line.strip() for line in rejected.err.splitlines() if line.startswith("    odradek ")]
+        assert complete == f"odradek backup restore {bucket} --data {tmp_path}/data --rehearse --at {point_time_text(times_ms[0])}"
+    for command, is_whole in ((complete, True), (accepting, False)):
+        restored = run_line(command)
+        assert (restored.code, "warning: the point lacks scratch-0 from offset 20" not in restored.out) == (0, is_whole)
+        shutil.rmtree(tmp_path / "data")
     verified = run_line(f"odradek backup verify {bucket} --restore")
     assert (verified.code, "difference" in verified.err, "lacks scratch-0" in verified.err) == (1, False, True)
+
+
+def test_printed_commands_omit_the_secrets_of_the_store():
+    words = ["backup", "restore", "s3://b", "--topic", "t", "--store-option", "secret_access_key=hush", "--store-option=region=here"]
+
+    with pytest.raises(CommandFailed) as raised, incomplete_point_failures(argument_parser("backup").parse_whole(words)):
+        raise IncompletePoint(["the point lacks t-0"], 0, None)
+
+    assert raised.value.help_line.startswith("no earlier point is complete")
+    assert raised.value.help_line.endswith("key=... --store-option=region=here --at 1970-01-01T00:00:00.000Z --allow-incomplete")
+
+
+def test_status_is_not_ok_once_the_bucket_has_an_incomplete_point():
+    site, reported = Site(3), []
+    put = site.bucket.put
+
+    def noting_put(name, chunks, size):
+        if name.endswith(".incomplete"):
+            reported.append(backup_statuses(site.east.image, site.now_ms)[0].incomplete_point_ms is not None)
+        put(name, chunks, size)
+
+    site.bucket.put = noting_put
+
+    async def scenario():
+        await start_with_scratch(site)
+        async with site.backing_up():
+            await site.next_point()
+            await site.east.nodes[2].crash(CrashKind.PROCESS)
+            await site.next_incomplete_point()
+
+    site.run(scenario)
+
+    assert reported[0]
 
 
 def test_election_causes_no_incomplete_point():
@@ -255,7 +303,7 @@ def test_restored_cluster_aborts_the_transaction_in_which_a_copy_ends(monkeypatc
             await site.east.nodes[2].crash(CrashKind.PROCESS)
             await producer.commit_transaction()
             await site.next_incomplete_point()
-        assert (await restore(site, topic="scratch", target="old", is_dry_run=True)).record_count == 20
+        assert (await restore(site, topic="scratch", target="old", is_dry_run=True, allows_incomplete=True)).record_count == 20
         await site.east.stop()
 
         west = await restored_region(site.world, *site.state_at(), 1)
@@ -271,7 +319,7 @@ def test_restored_cluster_aborts_the_transactions_of_a_coordinator_that_the_poin
     site = Site()
 
     async def scenario():
-        await site.start()
+        await site.start(orders=NewTopic(1), idle=NewTopic(1))
         async with site.east.producer(LONG_TRANSACTION | {"transactional.id": "the first id"}) as producer:
             producer.begin_transaction()
             await producer.send("orders", "committed", key="key", partition=0)
@@ -283,8 +331,9 @@ def test_restored_cluster_aborts_the_transactions_of_a_coordinator_that_the_poin
             async with site.backing_up():
                 await asyncio.sleep(1)
                 await site.next_incomplete_point()
-            warnings = (await restore(site, target="old", is_dry_run=True)).warnings
-            assert warnings[0].startswith("the point lacks __transaction_state-0 from offset 0")
+            with pytest.raises(IncompletePoint, match="lacks __transaction_state-0 from offset 0"):
+                await restore(site, target="old", is_dry_run=True)
+            assert (await restore(site, topic="idle", target="old", is_dry_run=True)).warnings == []
 
             west = await restored_region(site.world, *site.state_at(), 1)
             async with west.producer(LONG_TRANSACTION) as successor:

@@ -4,7 +4,8 @@ import asyncio
 
 import pytest
 
-from odradek.backup import store
+from odradek.backup import store, watch
+from odradek.backup.errors import DamagedObject
 from odradek.backup.histories import histories_in
 from odradek.backup.names import DATA, parse_name
 from odradek.backup.verification import Verification
@@ -64,8 +65,10 @@ class ArchivingBucket(CountingBucket):
     def __init__(self):
         super().__init__()
         self.archived = set()
+        self.read_names = set()
 
     def read(self, name, start, end):
+        self.read_names.add(name)
         if name in self.archived and name in self.content:
             raise ObjectArchived("InvalidObjectState")
         return super().read(name, start, end)
@@ -214,6 +217,57 @@ def test_archived_object_is_reported_and_no_longer_used():
             assert (problem.title, problem.command[1]) == ("The backup to s3://backups/east has archived objects", "verify")
             await asyncio.sleep(10)
             assert site.values() == large("a", 100)
+
+    site.run(scenario)
+
+
+def test_rule_that_spares_the_oldest_objects_is_noticed(monkeypatch):
+    """This one selects by the last access, so it spares what the service has read. No new base is due."""
+    monkeypatch.setattr(watch, "CHECKS_PER_FULL_CHECK", 1)
+    site = Site()
+    site.bucket = ArchivingBucket()
+
+    async def scenario():
+        await site.start()
+        await write(site.east, *large("a", 100))
+        async with site.backing_up(interval_ms=8_000, window_ms=70_000):
+            await asyncio.sleep(30)
+        async with site.backing_up(interval_ms=8_000, window_ms=7 * 86_400_000):
+            await asyncio.sleep(20)
+            site.bucket.read_names.clear()
+            await asyncio.sleep(60)
+            site.bucket.archived = {name for name in site.bucket.content if name.endswith(DATA)} - site.bucket.read_names
+            with pytest.raises(DamagedObject):
+                site.values()
+
+            await asyncio.sleep(200)
+            assert (await present_problem(site)).title == "The backup to s3://backups/east has archived objects"
+            assert site.values() == large("a", 100)
+
+    site.run(scenario)
+
+
+@pytest.mark.parametrize("loss", ["everything", "everything, just before a base", "the oldest days"])
+def test_status_warns_until_the_lost_points_have_left_the_window(monkeypatch, loss):
+    monkeypatch.setattr(watch, "CHECKS_PER_FULL_CHECK", 1)
+    site, window_ms = Site(), 70_000 if "base" in loss else 280_000
+
+    async def scenario():
+        await site.start()
+        await write(site.east, "a")
+        async with site.backing_up(interval_ms=8_000, window_ms=window_ms):
+            await asyncio.sleep(130)
+            assert await present_problem(site) is None
+            bases = sorted(name for name in site.bucket.content if name.endswith(".base"))
+            for name in bases[:2] if loss == "the oldest days" else list(site.bucket.content):
+                del site.bucket.content[name]
+            await asyncio.sleep(61)
+        async with site.backing_up(interval_ms=8_000):
+            await site.next_point()
+            assert (await present_problem(site)).title == "The backup to s3://backups/east has lost points"
+            assert site.values() == ["a"]
+            await asyncio.sleep(window_ms / 1_000 + 10)
+            assert await present_problem(site) is None
 
     site.run(scenario)
 

@@ -88,3 +88,18 @@ def test_damaged_object_is_reported_with_the_remedy(tmp_path, capsys):
 def test_option_of_the_other_kind_of_restore_is_rejected(tmp_path, capsys, arguments, message):
     assert main(["backup", "restore", str(tmp_path), *arguments]) == ExitCode.WRONG_USAGE
     assert message in capsys.readouterr().err
+
+
+def test_comparison_fails_while_the_service_is_stopped(tmp_path, capsys):
+    """The last point is recent, and equals the cluster up to its offsets."""
+    bucket = str(tmp_path)
+    with Kafka() as kafka:
+        assert main(["topic", "create", "orders", "-b", kafka.bootstrap]) == 0
+        back_up(kafka.bootstrap, bucket)
+        producer = Producer({"bootstrap.servers": kafka.bootstrap})
+        producer.produce("orders", b"not in the backup")
+        producer.flush()
+
+        assert main(["backup", "verify", bucket, "--compare", "-b", kafka.bootstrap]) == ExitCode.REFUSED
+        assert f"The backup to file://{bucket} has stopped" in capsys.readouterr().err
+        assert main(["backup", "verify", bucket, "--compare", "--at", "0s", "-b", kafka.bootstrap]) == ExitCode.DONE

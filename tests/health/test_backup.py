@@ -4,10 +4,11 @@ from dataclasses import replace
 
 import pytest
 
+from odradek.backup.source import TIMEOUT_S as SNAPSHOT_TIMEOUT_S
 from odradek.cli.doctor.cluster_checks import standby_findings
 from odradek.cli.main import argument_parser
 from odradek.cli.status.screen import Selection, screen_lines
-from odradek.health.backup import backup_problem, backup_summary
+from odradek.health.backup import backup_problem, backup_summary, point_age_ms_max
 from odradek.health.verdict import Line, Verdict
 from odradek.protocol.standby import BackupStatus, StandbyStatus
 
@@ -28,7 +29,10 @@ HEALTHY = BackupStatus(
         ({"problem": "another running cluster writes there", "problem_kind": "shared"}, "shares its URL", "list"),
         ({"incomplete_point_ms": 2}, "is incomplete", "list"),
         ({"point_ms": None, "point_age_ms": None}, "has no point yet", "list"),
-        ({"point_age_ms": 69_000}, "is stale", "list"),
+        ({"point_age_ms": 51_000}, "is stale", "list"),
+        ({"point_age_ms": 51_000, "interval_ms": 30_000}, "is stale", "list"),
+        ({"point_age_ms": 51_000, "silence_ms": 50_000}, "has been silent for 50 s", "run"),
+        ({"damaged_ms": 1}, "has lost points", "verify"),
     ],
 )
 def test_trouble_has_a_command_that_parses(changes, title, verb):
@@ -48,6 +52,10 @@ def test_screen_with_free_rows_shows_the_whole_cause_after_a_long_url():
     rows = screen_lines(Verdict([line]), Selection(), width=80, height=24)
 
     assert f"{problem.detail} next:" in " ".join(" ".join(rows).split())
+
+
+def test_fresh_point_has_what_was_acknowledged_a_minute_ago():
+    assert point_age_ms_max(HEALTHY.interval_ms) + 1_000 * SNAPSHOT_TIMEOUT_S <= 60_000
 
 
 def test_long_interval_is_not_stale():

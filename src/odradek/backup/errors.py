@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from odradek.base.errors import OdradekError
 from odradek.storage.tiered.store import StoreError
 
@@ -17,6 +19,15 @@ class DamagedObject(BackupError):
         super().__init__(f"the object {name} {reason}")
         self.name = name
         self.reason = reason
+
+
+class IncompletePoint(BackupError):
+    """The point of `point_ms` lacks records that the restore needs. `complete_ms` is the last complete point that it could use instead."""
+
+    def __init__(self, lacks: Iterable[str], point_ms: int, complete_ms: int | None) -> None:
+        super().__init__("; ".join(lacks))
+        self.point_ms = point_ms
+        self.complete_ms = complete_ms
 
 
 class DeletionFailed(StoreError):

@@ -13,7 +13,7 @@ from contextlib import suppress
 from typing import Final, final
 
 from odradek.backup.errors import BackupError, DeletionFailed
-from odradek.backup.expiry import expire
+from odradek.backup.expiry import expire, first_needed_base
 from odradek.backup.names import ObjectName
 from odradek.backup.reader import HistoryReader
 from odradek.backup.trouble import NO_TROUBLE, Trouble
@@ -42,6 +42,9 @@ class Expirer:
         # Expiry waits until this time on the event loop's clock, so that an operator can undo a shorter window.
         self.held_until_s = 0.0
         self.trouble = NO_TROUBLE
+        # The oldest base that the last run has kept for the window. If it is gone, something else has deleted it.
+        self.first_base: ObjectName | None = None
+        self._missing_base: ObjectName | None = None
 
     def request(self, current_base: ObjectName) -> None:
         """Call it after each base, and after each change of the window."""
@@ -76,7 +79,15 @@ class Expirer:
         """The call blocks. It must use neither a window that is still held, nor one that was lengthened during the listing."""
         current_base = self._current_base
         assert current_base is not None
-        expire(self._list_history(), max(started_with_ms, self.window_ms), current_base)
+        reader = self._list_history()
+        window_ms = max(started_with_ms, self.window_ms)
+        # A missing base stays for one more run, so that the watch reports it.
+        is_newly_missing = self.first_base not in (None, self._missing_base, *reader.history.bases)
+        if is_newly_missing:
+            self._missing_base = self.first_base
+        else:
+            self.first_base = first_needed_base(reader.history, window_ms)
+        expire(reader, window_ms, current_base)
 
     async def _retry_deletion(self, name: str) -> None:
         """A new request ends this, because the window may have grown."""

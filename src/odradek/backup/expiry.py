@@ -61,6 +61,13 @@ def expired_points(points: Sequence[ObjectName], window_ms: int) -> list[ObjectN
     return [point for point in points if point.base_sequence not in needed]
 
 
+def first_needed_base(history: History, window_ms: int) -> ObjectName | None:
+    """The base of the window's first point. None if the listing does not show which one that is."""
+    points = points_in_window(history.points, window_ms)
+    bases = _possible_bases(history, _Use(points[0].writer, points[0].base_sequence)) if points else []
+    return bases[0] if len(bases) == 1 else None
+
+
 def _points_to_keep(points: Sequence[ObjectName], window_ms: int, current_base: ObjectName) -> list[ObjectName]:
     """The window ends at the current base's last point, so foreign points with later times cannot displace the backup's own."""
     end = len(points)

@@ -1,5 +1,6 @@
 """What a restore does with an incomplete point (`incomplete.py`), so that nothing hangs, and nothing aborted becomes visible.
 
+- A restore that needs a lacking partition fails before it writes, unless the user accepts that (`require_whole`).
 - The copy of a lacking partition can end within a transaction whose outcome is unknown. The restore aborts it in that partition.
 - Consumers may have passed the copy's end, so the restored log continues after the offsets that it lacks.
 - A lacking partition of `__transaction_state` is outdated, and could commit a later transaction of the same producer. It is restored
@@ -8,15 +9,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection
 from concurrent.futures import Executor
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-from odradek.backup.batches import read_batches
+from odradek.backup.batches import read_batches, retrying
+from odradek.backup.errors import IncompletePoint
 from odradek.backup.format import Lack
-from odradek.backup.incomplete import complete_point_hint, lacking_text
-from odradek.backup.names import ObjectName
+from odradek.backup.incomplete import lacking_text, last_complete_point
 from odradek.backup.reader import ClusterState, HistoryReader
 from odradek.controller.topic_names import GROUP_METADATA_TOPIC, INTERNAL_TOPICS, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC
 from odradek.coordinator.record import decode_record
@@ -35,7 +36,7 @@ _EFFECTS: Final = {
     GROUP_METADATA_TOPIC: "some groups get earlier offsets or none, and process records again",
     SHARE_GROUP_STATE_TOPIC: "some share groups receive records again",
 }
-_HALF_TRANSACTIONS: Final = "a transaction that wrote there can be restored in part"
+_HALF_TRANSACTIONS: Final = "later records are missing, and a transaction that wrote there can be restored in part"
 
 
 class Endings(NamedTuple):
@@ -109,13 +110,37 @@ def endings_of(reader: HistoryReader, state: ClusterState, threads: Executor, sl
     return Endings(lacks, coordinated_ids, state.name.time_ms)
 
 
-def lack_warnings(state: ClusterState, points: Sequence[ObjectName], topic: str | None = None) -> Iterator[str]:
-    """What a restore of the cluster, or of one topic, lacks at this point."""
+def require_whole(reader: HistoryReader, state: ClusterState, topic: str | None, sleep: Callable[[float], None]) -> None:
+    """Raises IncompletePoint if the point lacks anything that a restore of the cluster, or of one topic, needs. The call blocks."""
+    lacks = lack_texts(state, topic)
+    if not lacks:
+        return
+    points = reader.history.points
+    complete = last_complete_point(points[: points.index(state.name)])
+    if complete is not None and topic is not None:
+        topic_id = next(topic_id for topic_id, found in state.topics.items() if found.name == topic)
+        if topic_id not in retrying(reader.state_at, sleep)(complete).topics:
+            complete = None
+    raise IncompletePoint(lacks, state.name.time_ms, None if complete is None else complete.time_ms)
+
+
+def lack_texts(state: ClusterState, topic: str | None = None) -> list[str]:
+    """What a restore of the cluster, or of one topic, lacks at this point, with one text for each consequence."""
+    needed_names = None if topic is None else _needed_for(state, topic)
     lacks_by_effect: dict[str, list[Lack]] = {}
     for lack in state.entry.lacking:
         name = state.topics[lack.topic_id].name
-        if topic in (None, name) or name in _EFFECTS:
+        if needed_names is None or name in needed_names:
             lacks_by_effect.setdefault(_EFFECTS.get(name, _HALF_TRANSACTIONS), []).append(lack)
-    for effect, lacks in lacks_by_effect.items():
-        hint = complete_point_hint(points, state.name)
-        yield f"the point lacks {lacking_text(state.topics, lacks)}, which the backup could not read, so {effect}; {hint}"
+    return [
+        f"the point lacks {lacking_text(state.topics, lacks)}, which the backup could not read, so {effect}"
+        for effect, lacks in lacks_by_effect.items()
+    ]
+
+
+def _needed_for(state: ClusterState, topic: str) -> set[str]:
+    """Any group may have offsets for the topic. The transaction coordinators matter only to a transaction without a marker."""
+    names = {topic, GROUP_METADATA_TOPIC, SHARE_GROUP_STATE_TOPIC}
+    partitions = (point for found in state.topics.values() if found.name in names for point in found.partitions)
+    has_open_transaction = any(point.stable < point.end for point in partitions)
+    return names | {TRANSACTION_STATE_TOPIC} if has_open_transaction else names

@@ -13,7 +13,7 @@ from odradek.backup.trouble import Trouble
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import OdradekError, RequestRefused
 from odradek.protocol import standby
-from odradek.protocol.standby import BACKUP_TAKEOVER_MS
+from odradek.protocol.standby import BACKUP_DELAY_MS_MAX, BACKUP_TAKEOVER_MS
 
 # Longer than the default interval, so a backup that reaches its points renews only with them.
 RENEWAL_INTERVAL_S: Final = 0.45 * BACKUP_TAKEOVER_MS / 1000
@@ -30,10 +30,11 @@ class Lease:
 
     def __init__(self, source: Source, writer: str, trouble: Callable[[], Trouble]) -> None:
         self._source = source
-        self._writer = writer
+        self.writer = writer
         self._trouble = trouble
         self._numbers = count(1)
         self._renewed_s = 0.0
+        self._has_found_damage = False
         self.head = ""
         self.other_histories_count = 0
         # The times of the last complete point, and of the last incomplete one after it.
@@ -46,11 +47,11 @@ class Lease:
         """Raises LeaseLost, or one of `CLUSTER_ERRORS`."""
         self._renewed_s = asyncio.get_running_loop().time()
         trouble = self._trouble()
-        renewal = {"writer": self._writer, "number": next(self._numbers), "is_released": is_released}
+        renewal = {"writer": self.writer, "number": next(self._numbers), "is_released": is_released}
         renewal |= {"problem": trouble.text, "problem_kind": trouble.kind, "problem_command": trouble.command}
+        renewal |= {"point_ms": self.point_ms, "incomplete_point_ms": self.incomplete_point_ms, "has_found_damage": self._has_found_damage}
         if self.ends is not None:
-            renewal |= {"head": self.head, "point_ms": self.point_ms, "incomplete_point_ms": self.incomplete_point_ms, "ends": self.ends}
-            renewal["other_histories_count"] = self.other_histories_count
+            renewal |= {"head": self.head, "ends": self.ends, "other_histories_count": self.other_histories_count}
         try:
             await self._source.command(standby.RENEW_BACKUP, renewal)
         except RequestRefused as error:
@@ -64,6 +65,20 @@ class Lease:
             with suppress(*CLUSTER_ERRORS):
                 return await self.renew()
             await asyncio.sleep(RETRY_S)
+
+    async def report_damage(self) -> None:
+        """The status then warns for a whole window, also after the service has copied everything again. Raises LeaseLost."""
+        self._has_found_damage = True
+        await self.renew_until_stored()
+        self._has_found_damage = False
+
+    async def report_incomplete_point(self, time_ms: int) -> None:
+        """Call it before the point is stored, because a default restore fails from then on. Raises LeaseLost."""
+        self.incomplete_point_ms = time_ms
+        # Without a controller, the points must continue. By then, the status calls the last complete one stale.
+        with suppress(TimeoutError):
+            async with asyncio.timeout(BACKUP_DELAY_MS_MAX / 1000):
+                await self.renew_until_stored()
 
     async def keep(self) -> None:
         """Renew the lease whenever no entry has. Raises LeaseLost."""

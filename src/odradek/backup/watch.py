@@ -1,21 +1,25 @@
-"""Notices what uploads do not show: a deleted folder, archived objects, and another cluster that backs up to the same URL.
+"""Notices what uploads do not show: deleted and archived objects, and another cluster that backs up to the same URL.
 
-A lifecycle rule archives objects by their age, so the oldest ones show it first. The watch reads one byte of them. If the current base is
-affected, the writer builds one that reuses no object, so the next points can be restored again.
+Most lifecycle rules select objects by their age, so the watch reads one byte of the oldest ones. Others select by size, or by the last
+access, which that very read renews. So it also reads a random object of the base. If the base needs an archived object, the writer builds
+one that reuses nothing, so the next points can be restored again.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping
+import random
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping
 from enum import Enum, auto
 from functools import partial
 from itertools import count
 from typing import Final, final
 
 from odradek.backup.format import Extent
-from odradek.backup.histories import History, histories_in
-from odradek.backup.lease import LeaseLost
+from odradek.backup.histories import LARGE_OBJECT_BYTES, History, histories_in
+from odradek.backup.lease import Lease, LeaseLost
+from odradek.backup.names import ObjectName
 from odradek.backup.reader import MISSING, HistoryReader
 from odradek.backup.store import Store
 from odradek.backup.trouble import NO_TROUBLE, Trouble
@@ -24,7 +28,8 @@ from odradek.protocol.standby import BACKUP_ARCHIVED, BACKUP_SHARED
 from odradek.storage.tiered.store import NotInStore, ObjectArchived
 
 BASE_CHECK_INTERVAL_S: Final = 60.0
-CHECKS_PER_ARCHIVE_CHECK: Final = 10
+# More reads would exceed 20,000 requests a day.
+CHECKS_PER_FULL_CHECK: Final = 10
 # The time between two listings grows with the bucket, so that they take about 150 requests a day.
 LISTING_INTERVAL_S_PER_OBJECT: Final = 0.6
 LISTING_INTERVAL_S_MIN: Final = 60.0
@@ -43,17 +48,34 @@ class _Probed(Enum):
 
 @final
 class BucketWatch:
-    """For the history `history` in the bucket at `url`. `histories` are from the writer's first listing."""
+    """For the history `history` in the bucket at `url`. `histories` are from the writer's first listing.
 
-    def __init__(self, url: str, store: Store, history: str, histories: Mapping[str, History]) -> None:
+    `first_base` returns the oldest base of the window.
+    """
+
+    def __init__(
+        self,
+        url: str,
+        store: Store,
+        history: str,
+        histories: Mapping[str, History],
+        lease: Lease,
+        first_base: Callable[[], ObjectName | None],
+    ) -> None:
+        self._first_base = first_base
         self._url = url
+        self._lease = lease
+        self._rng = random.Random(lease.writer)
         self._store = store
         self._history = history
         self._base = ""
-        # The first data object of the base, and the first object of the history that a lifecycle rule would archive.
+        # The data objects of the base, and how much of each it uses.
+        self._bytes_in_use: Counter[str] = Counter()
+        # The first of those, and the first object of the history, that a lifecycle rule would archive.
         self._oldest_in_use = ""
         self._oldest = ""
         self._archived = ""
+        self._has_large_object = False
         self._last_sequences = {name: found.last_sequence for name, found in histories.items()}
         self._running_histories: list[str] = []
         self._other_histories: set[str] = set()
@@ -83,8 +105,12 @@ class BucketWatch:
         return NO_TROUBLE
 
     def use_base(self, name: str, extents: Iterable[Extent]) -> None:
-        oldest = min((extent.name for extent in extents if extent.size), default="")
-        self._base, self._oldest_in_use = name, oldest and f"{self._history}/{oldest}"
+        self._base, self._bytes_in_use = name, Counter()
+        for extent in extents:
+            if extent.size:
+                self._bytes_in_use[f"{self._history}/{extent.name}"] += extent.size
+        large = [data_name for data_name, size in self._bytes_in_use.items() if size >= LARGE_OBJECT_BYTES]
+        self._oldest_in_use = min(large or self._bytes_in_use, default="")
         self.is_base_archived = False
 
     def list_history(self) -> HistoryReader:
@@ -97,23 +123,49 @@ class BucketWatch:
         self._other_histories = histories.keys() - {self._history}
         self._objects_count = sum(history.objects_count for history in histories.values())
         if (own := histories.get(self._history)) is not None:
+            self._has_large_object = own.first_large_object is not None
             self._oldest = str(own.first_large_object or min(own.bases, default=""))
 
     async def watch_objects(self) -> None:
         """Raises LeaseLost if the base is gone. The next writer checks what is left, and copies everything again."""
         for number in count():
             await asyncio.sleep(BASE_CHECK_INTERVAL_S)
-            await self._check_in_use(self._base)
-            if number % CHECKS_PER_ARCHIVE_CHECK == 0:
+            await self._check_in_use(self._store, self._base)
+            is_full_check = number % CHECKS_PER_FULL_CHECK == 0
+            # Google's archived objects stay readable, and its deletions leave fewer requests.
+            if is_full_check or (self._has_large_object and not self._url.startswith("gs://")):
                 await self.check_oldest(self._store)
-                if self._oldest_in_use:
-                    await self._check_in_use(self._oldest_in_use)
+            if is_full_check or self._archived:
+                await self._check_window()
+                for name in self._sample_in_use():
+                    await self._check_in_use(self._store, name)
 
-    async def _check_in_use(self, name: str) -> None:
-        probed = await _probe(self._store, name)
-        if name not in (self._base, self._oldest_in_use):
+    async def check_base(self, store: Store) -> None:
+        """Call it before `use_base`. Raises LeaseLost."""
+        if self._base:
+            await self._check_in_use(store, self._base)
+
+    def _sample_in_use(self) -> list[str]:
+        """The oldest object, and the one that has a random byte of the base."""
+        if not self._bytes_in_use:
+            return []
+        drawn = self._rng.choices(list(self._bytes_in_use), list(self._bytes_in_use.values()))
+        return sorted({self._oldest_in_use, *drawn})
+
+    async def _check_window(self) -> None:
+        base = self._first_base()
+        if base is None or str(base) == self._base:
+            return
+        # Expiry may have moved the window during the read.
+        if await _probe(self._store, str(base)) is _Probed.MISSING and base == self._first_base():
+            await self._lease.report_damage()
+
+    async def _check_in_use(self, store: Store, name: str) -> None:
+        probed = await _probe(store, name)
+        if name != self._base and name not in self._bytes_in_use:
             return
         if probed is _Probed.MISSING:
+            await self._lease.report_damage()
             raise LeaseLost(f"the object {name} {MISSING}")
         if probed is _Probed.ARCHIVED:
             self._archived, self.is_base_archived = name, True
@@ -122,6 +174,9 @@ class BucketWatch:
         """A new writer calls this before its first point, so that a restart does not hide archived objects."""
         if self._archived and await _probe(store, self._archived) is _Probed.ARCHIVED:
             return
+        if not self._has_large_object:
+            # Unlike the listing's first base, this one has not expired since.
+            self._oldest = str(self._first_base() or self._oldest)
         probed = await _probe(store, self._oldest)
         if probed is _Probed.MISSING:
             # It has expired since the last listing.

@@ -185,7 +185,9 @@ class Writer:
         history = histories.get(self._history, History(self._history))
         self._chain = Chain(self._history, self._name, first_sequence(history, taken))
         await self._start_window(taken, histories, history)
-        self._watch = BucketWatch(self._settings.url, self._background_store, self._history, histories)
+        self._watch = BucketWatch(
+            self._settings.url, self._background_store, self._history, histories, self.lease, lambda: self._expirer.first_base
+        )
         if history.objects_count:
             await self._watch.check_oldest(self._store)
         reader = HistoryReader(self._store.bucket, history)
@@ -221,6 +223,7 @@ class Writer:
                     "help": "an object is missing or damaged; `odradek backup verify` shows which earlier points are intact",
                 },
             )
+            await self.lease.report_damage()
             return None, []
 
     async def _start_window(self, taken: Taken, histories: Mapping[str, History], history: History) -> None:
@@ -317,6 +320,8 @@ class Writer:
         self._chain.passwords = self._protection.describe(taken.topics)
         self._report_missing_key()
         name, entry = self._chain.append(taken, self._positions, extents, is_point=is_point, lacking=lacking)
+        if name.is_incomplete and self.lease.incomplete_point_ms is None:
+            await self.lease.report_incomplete_point(name.time_ms)
         await self._store.put(str(name), [encode_header(str(name), entry), *inline])
         self.lease.head = str(name)
         self.lease.ends = compacted_ends(taken.topics, self._positions) if self._building is None else {}
@@ -377,6 +382,8 @@ class Writer:
     async def _write_base(self, sequence: int, extents: list[Extent]) -> None:
         name = str(self._chain.rebase(sequence, self._taken.time_ms))
         await self._store.put(name, [encode_header(name, Base(extents=extents))])
+        # The new base would hide that the earlier ones are gone.
+        await self._watch.check_base(self._store)
         self._watch.use_base(name, extents)
         self._expirer.request(self._chain.base)
 

@@ -104,6 +104,8 @@ class CommandParser(argparse.ArgumentParser):
         if unknown:
             owner: argparse.ArgumentParser = getattr(options, "parser", self)
             owner.error(f"unrecognized arguments: {' '.join(unknown)}")
+        # For an error that prints the command with other options.
+        options.command_words = words
         return options
 
     def add_commands(

@@ -58,7 +58,8 @@ def claim(image: MetadataImage, command: Json, now_ms: int) -> list[MetadataReco
     if present.problem_kind == BACKUP_ARCHIVED:
         # Another writer does not change that.
         claimed = claimed._replace(problem=present.problem, problem_kind=present.problem_kind, problem_command=present.problem_command)
-    return [claimed._replace(head=present.head, point_ms=present.point_ms, incomplete_point_ms=present.incomplete_point_ms).record()]
+    claimed = claimed._replace(head=present.head, point_ms=present.point_ms, incomplete_point_ms=present.incomplete_point_ms)
+    return [claimed._replace(damaged_ms=present.damaged_ms).record()]
 
 
 def renew(image: MetadataImage, command: Json, now_ms: int) -> list[MetadataRecord]:
@@ -71,13 +72,17 @@ def renew(image: MetadataImage, command: Json, now_ms: int) -> list[MetadataReco
         return []
     writer = "" if command["is_released"] else lease.writer
     lease = _with_problem(lease._replace(renewed_ms=now_ms, writer=writer, number=int(command["number"])), command)
-    if "ends" not in command:
-        return [lease.record()]
-    lease = lease._replace(other_histories_count=int(command.get("other_histories_count", 0)))
-    if command["point_ms"] is not None:
+    if command.get("point_ms") is not None:
         lease = lease._replace(point_ms=int(command["point_ms"]), incomplete_point_ms=None)
     if command.get("incomplete_point_ms") is not None:
         lease = lease._replace(incomplete_point_ms=int(command["incomplete_point_ms"]))
+    if command.get("has_found_damage"):
+        lease = lease._replace(damaged_ms=now_ms)
+    elif _has_damage_expired(lease, backup_windows(image).get(key)):
+        lease = lease._replace(damaged_ms=None)
+    if "ends" not in command:
+        return [lease.record()]
+    lease = lease._replace(other_histories_count=int(command.get("other_histories_count", 0)))
     ends = {Uuid(bytes.fromhex(topic)): [int(end) for end in offsets] for topic, offsets in command["ends"].items()}
     return [lease._replace(head=_text(command["head"])).record(), *lease_offset_records(image, key, ends)]
 
@@ -117,6 +122,12 @@ def _with_problem(lease: BackupLease, command: Json) -> BackupLease:
         raise ValueError(f"a command of at most {COMMAND_WORDS_MAX} words")
     kind = _text(command.get("problem_kind", ""))
     return lease._replace(problem=command["problem"][:TEXT_LENGTH_MAX], problem_kind=kind, problem_command=words)
+
+
+def _has_damage_expired(lease: BackupLease, window_ms: int | None) -> bool:
+    if lease.damaged_ms is None or lease.point_ms is None or window_ms is None:
+        return False
+    return lease.point_ms - lease.damaged_ms > window_ms
 
 
 def _is_held(lease: BackupLease, now_ms: int) -> bool:

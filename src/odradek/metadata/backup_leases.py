@@ -40,6 +40,7 @@ class BackupLease(NamedTuple):
     problem_kind: str = ""
     problem_command: Sequence[str] = ()
     incomplete_point_ms: int | None = None
+    damaged_ms: int | None = None
 
     def record(self) -> ConfigRecord:
         return value_record(lease_key(self.url), json.dumps(self._asdict(), separators=(",", ":")))

@@ -132,6 +132,8 @@ class BackupStatus:
     problem_command: tuple[str, ...] = ()
     # The last point, if that lacks records of some partitions.
     incomplete_point_ms: int | None = None
+    # When the service found that objects were missing or damaged, until that time has left the window.
+    damaged_ms: int | None = None
 
     @classmethod
     def from_json(cls, data: Json) -> BackupStatus:

@@ -123,6 +123,7 @@ def backup_statuses(image: MetadataImage, now_ms: int) -> tuple[BackupStatus, ..
             problem_kind=lease.problem_kind,
             problem_command=tuple(lease.problem_command),
             incomplete_point_ms=lease.incomplete_point_ms,
+            damaged_ms=lease.damaged_ms,
         )
         for key, lease in sorted(backup_leases(image).items())
     )

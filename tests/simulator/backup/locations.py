@@ -27,8 +27,11 @@ class Location(Contents):
         self.deleted: dict[str, bytes] = {}
         self.owed: set[ObjectName] = set()
         self.last_complete: ObjectName | None = None
-        # Until this time, the service may not have noticed what was done to its objects.
-        self.unnoticed_until_ms = 0
+        # When something other than the service last archived or removed objects, and when it last removed all.
+        self.changed_ms: int | None = None
+        self.emptied_ms: int | None = None
+        # The operator has accepted the loss of the earlier points.
+        self.owed_since_ms = 0
 
     def put(self, name: str, chunks: Iterator[bytes], size: int) -> None:
         if self.is_locked and name in self.objects_by_name:
@@ -52,9 +55,18 @@ class Location(Contents):
         self.deleted |= {name: self.objects_by_name[name] for name in names if name in self.objects_by_name}
         super().delete(names)
 
+    def empty(self, now_ms: int) -> None:
+        self.deleted |= self.objects_by_name
+        self.objects_by_name.clear()
+        self.changed_ms = self.emptied_ms = now_ms
+
+    def accept_loss(self, now_ms: int) -> None:
+        if self.emptied_ms is not None and self.emptied_ms >= self.owed_since_ms:
+            self.owed_since_ms = now_ms
+
     def archive_oldest(self, ratio: float) -> None:
-        names = sorted(name for name, content in self.objects_by_name.items() if len(content) >= LARGE_OBJECT_BYTES)
-        self.archived.update(names[: int(ratio * len(names))])
+        names = sorted(parse_name(name) for name, content in self.objects_by_name.items() if len(content) >= LARGE_OBJECT_BYTES)
+        self.archived.update(map(str, names[: int(ratio * len(names))]))
 
     def reader(self) -> HistoryReader | None:
         return next((HistoryReader(self, history) for history in histories_in(self.objects()).values()), None)

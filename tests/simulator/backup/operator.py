@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from typing import Final
 from unittest.mock import patch
 
-from odradek.backup import expirer, histories, lacking, service, store, watch, window, writer
+from odradek.backup import expirer, histories, lacking, lease, service, store, watch, window, writer
 from odradek.backup.packing import Sizes
 from odradek.backup.verification import Verification
 from odradek.base.backoff import Backoff
@@ -32,7 +32,7 @@ from odradek.standby.status import backup_statuses
 from tests.simulator.backup import operator_checks as rules
 from tests.simulator.backup.journals import TOPICS, Journals, Written
 from tests.simulator.backup.locations import LARGE_OBJECT_BYTES, LOCKED, Location
-from tests.simulator.backup.operator_checks import MINUTE_MS, StatusChecks
+from tests.simulator.backup.operator_checks import MINUTE_MS, StatusChecks, is_noticed
 from tests.simulator.backup.services import EXPIRED_KEY, TAKEOVER_MS, Machine, Span, quick_takeovers, witnessed_snapshots
 from tests.simulator.backup.simulation import SIZES
 from tests.simulator.checkers.history import BrokenPromise
@@ -52,8 +52,6 @@ DEFAULT_WINDOW_MS: Final = 3_500
 WINDOWS_MS: Final = (7_000, 10_500, 14_000)
 PATIENCE_S: Final = 45
 RUN_S_MAX: Final = 1_500
-# The service checks its objects once a minute, and then reports with its next renewal.
-NOTICED_MS: Final = MINUTE_MS + 2 * TAKEOVER_MS
 STEPS: Final = (
     *("restarts", "other windows", "other intervals", "new locations", "moves", "undeletes", "emptied buckets", "forced new copies"),
     *("lost services", "expired keys", "expired keys", "store outages", "stalled stores", "locked buckets", "archive rules"),
@@ -61,6 +59,10 @@ STEPS: Final = (
 )
 SCALED: Final = (
     (health, "BACKUP_DELAY_MS_MAX", MINUTE_MS),
+    (health, "BACKUP_TAKEOVER_MS", TAKEOVER_MS),
+    (health, "FRESH_POINT_AGE_MS_MAX", health.FRESH_POINT_AGE_MS_MAX // 10),
+    (health, "FRESH_INTERVAL_MS_MAX", health.FRESH_INTERVAL_MS_MAX // 10),
+    (lease, "RETRY_S", lease.RETRY_S / 10),
     (window, "WINDOW_MS_DEFAULT", DEFAULT_WINDOW_MS),
     (histories, "LARGE_OBJECT_BYTES", LARGE_OBJECT_BYTES),
     (lacking, "INCOMPLETE_AFTER_S", 1.0),
@@ -72,7 +74,7 @@ SCALED: Final = (
     (writer, "RETRY_S", Backoff(0.1, 0.4)),
     (expirer, "RETRY_S", Backoff(0.1, 6.0)),
     (watch, "BASE_CHECK_INTERVAL_S", MINUTE_MS / 1000),
-    (watch, "CHECKS_PER_ARCHIVE_CHECK", 1),
+    (watch, "LARGE_OBJECT_BYTES", LARGE_OBJECT_BYTES),
 )
 
 
@@ -251,11 +253,9 @@ class _Operator:
             case "undeletes":
                 location.objects_by_name |= location.deleted
             case "emptied buckets":
-                location.deleted |= location.objects_by_name
-                location.objects_by_name.clear()
-                await self._expect_nothing_of(location)
+                location.empty(self._now_ms)
             case "forced new copies":
-                await self._region.command(standby.FORGET_BACKUP, url=location.url, is_forced=True)
+                await self._force_new_copy(location)
             case "lost services":
                 await self._stop(machine, is_killed=rng.random() < 0.7)
             case "expired keys" | "store outages":
@@ -270,15 +270,13 @@ class _Operator:
                     unlucky.link.lost_response_ratio = 0.2
             case "archive rules":
                 location.archive_oldest(rng.choice((0.2, 0.6, 1)))
-                location.unnoticed_until_ms = max(location.unnoticed_until_ms, self._now_ms + NOTICED_MS)
+                location.changed_ms = self._now_ms
             case "lost partitions":
                 await self._lose_partition()
 
-    async def _expect_nothing_of(self, location: Location) -> None:
-        """The points are lost, and so are those that are stored on their base before the service notices."""
-        location.unnoticed_until_ms = self._now_ms + NOTICED_MS
-        await asyncio.sleep(NOTICED_MS / 1000 - PAUSE_S)
-        location.owed, location.last_complete = set(), None
+    async def _force_new_copy(self, location: Location) -> None:
+        await self._region.command(standby.FORGET_BACKUP, url=location.url, is_forced=True)
+        location.accept_loss(self._now_ms)
 
     async def _relocate(self, *, is_moved_first: bool) -> None:
         """The old objects arrive before the services start, or later."""
@@ -288,11 +286,11 @@ class _Operator:
         if not is_moved_first:
             self._start_all()
             await asyncio.sleep(self._rng.choice((0.5, 3, 6)))
-        # A killed service counts as running for a minute.
-        old.unnoticed_until_ms = self._now_ms + NOTICED_MS
+        # A new location cannot know what the old one had lost.
+        old.accept_loss(self._now_ms)
         new.objects_by_name |= old.objects_by_name
-        new.owed |= old.owed
-        old.objects_by_name, old.owed, old.last_complete = {}, set(), None
+        new.owed |= {point for point in old.owed if point.time_ms >= old.owed_since_ms}
+        old.empty(self._now_ms)
         self._start_all()
 
     async def _create_scratch(self) -> None:
@@ -335,7 +333,7 @@ class _Operator:
 
     async def _until_ok(self) -> None:
         deadline_ms = self._now_ms + 2 * PATIENCE_S * 1_000
-        while await self._follow_remedies() or self._now_ms < self._location.unnoticed_until_ms:
+        while await self._follow_remedies() or not is_noticed(self._location.changed_ms, self._backups[self._location.url].point_ms):
             if self._now_ms > deadline_ms:
                 raise BrokenPromise(rules.REMEDIES_WORK, f"the status is {list(self._backups.values())}")
             await asyncio.sleep(1)
@@ -370,6 +368,8 @@ class _Operator:
             location.is_locked = False
         if "archive storage class" in detail:
             location.archived.clear()
+        if "`backup forget --force`" in detail and self._rng.random() < 0.1:
+            await self._force_new_copy(location)
         match problem.command:
             case ("backup", "run", _):
                 await self._stop_all()
@@ -398,7 +398,7 @@ class _Operator:
         if reader is not None and reader.history.points:
             findings = Verification(location, InlineExecutor(), lambda _: None, lambda _: None).run(reader.history)
             if findings.spans and not findings.spans[-1].is_intact:
-                await self._region.command(standby.FORGET_BACKUP, url=location.url, is_forced=True)
+                await self._force_new_copy(location)
 
     async def _recover_partition(self, topic: str) -> None:
         if topic != self._scratch.topic or self._rng.random() < 0.6:

@@ -7,9 +7,10 @@ from contextlib import AbstractContextManager
 from dataclasses import replace
 from unittest.mock import patch
 
-from odradek.backup import bases, expiry, histories, store, window
+from odradek.backup import bases, expiry, histories, incomplete_restore, store, window
 from odradek.backup.fetching import Fetcher
 from odradek.backup.lacking import LackingPartitions
+from odradek.backup.lease import Lease
 from odradek.backup.packing import Sizes
 from odradek.backup.store import Store
 from odradek.backup.trouble import NO_TROUBLE
@@ -85,6 +86,14 @@ def objects_are_not_checked() -> AbstractContextManager[object]:
     return patch.object(BucketWatch, "watch_objects", watch_nothing)
 
 
+def lost_points_are_not_reported() -> AbstractContextManager[object]:
+    return patch.object(Lease, "report_damage", Lease.renew_until_stored)
+
+
+def restore_accepts_an_incomplete_point() -> AbstractContextManager[object]:
+    return patch.object(incomplete_restore, "lack_texts", lambda state, topic: [])
+
+
 def status_omits_the_cause() -> AbstractContextManager[object]:
     return patch.object(Writer, "trouble", NO_TROUBLE)
 
@@ -111,6 +120,8 @@ BROKEN_BY: Mapping[Plant, tuple[str, OperatorPlan]] = {
     # With small objects, a base would reuse all records of that partition.
     bases_omit_an_offline_partition: (checks.RESTORABLE, replace(OFFLINE, sizes=Sizes())),
     objects_are_not_checked: (rules.OK_IS_RECENT, _plan("restarts", "restarts", "archive rules", *WAITING)),
+    lost_points_are_not_reported: (rules.OK_HAS_WINDOW, _plan("restarts", "emptied buckets", "other intervals")),
+    restore_accepts_an_incomplete_point: (rules.WHOLE_OR_FAILS, CORRUPT),
     status_omits_the_cause: (rules.NAMES_CAUSE, _plan("store outages", *WAITING)),
     remedy_truncates_too_little: (rules.REMEDIES_WORK, CORRUPT),
 }

@@ -17,7 +17,7 @@ from odradek.backup.batches import read_batches, retrying
 from odradek.backup.errors import BackupError, DamagedObject
 from odradek.backup.gaps import choice_warnings
 from odradek.backup.histories import choose_point, histories_in
-from odradek.backup.incomplete_restore import lack_warnings, restorable_state
+from odradek.backup.incomplete_restore import require_whole, restorable_state
 from odradek.backup.names import ObjectName, parse_name, point_time_text
 from odradek.backup.reader import ClusterState, HistoryReader
 from odradek.base.identifiers import Uuid
@@ -44,6 +44,10 @@ class Point:
 
     def topic(self, name: str) -> tuple[Uuid, TopicSnapshot] | None:
         return next(((topic_id, topic) for topic_id, topic in self.state.topics.items() if topic.name == name), None)
+
+    def require_whole(self, name: str) -> None:
+        """Raises IncompletePoint if the point lacks anything that a restore of this topic needs."""
+        require_whole(self.reader, self.state, name, self.sleep)
 
     def lacks(self, name: str, partition: int) -> bool:
         """Whether the point is incomplete in this partition."""
@@ -97,7 +101,7 @@ class Points:
             notes.append(f'the latest point has no topic "{topic}", so this uses the last point that has it, from {chosen_time}')
         if at_ms is None:
             self._reject_recreated(topic, point, names)
-        return point, [*notes, *lack_warnings(point.state, all_names, topic)]
+        return point, notes
 
     def _reject_recreated(self, topic: str, point: Point, names: Sequence[ObjectName]) -> None:
         """A client can recreate a deleted topic within seconds. Only the user knows which of the topics is the lost one."""

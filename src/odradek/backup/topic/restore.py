@@ -17,6 +17,7 @@ from typing import Final, final
 from msgspec.structs import replace
 
 from odradek.backup.errors import BackupError
+from odradek.backup.incomplete_restore import lack_texts
 from odradek.backup.names import point_time_text
 from odradek.backup.topic import settings as topic_settings
 from odradek.backup.topic.calls import NewProducerId, ValidateTopic
@@ -58,6 +59,7 @@ class Request:
     target: str
     at_ms: int | None = None
     history: str | None = None
+    allows_incomplete: bool = False
     settings: Mapping[str, str] = field(default_factory=dict)
 
 
@@ -107,8 +109,11 @@ class TopicRestore:
         resumed = None if existing is None else await self._resumable(existing, marker)
         if resumed is None:
             point, warnings = self._points.choose(request.topic, request.at_ms, request.history)
+            if not request.allows_incomplete:
+                point.require_whole(request.topic)
         else:
             point, warnings = self._resumed_point(resumed), []
+        warnings += lack_texts(point.state, request.topic)
         found = point.topic(request.topic)
         assert found is not None
         topic_id, topic = found

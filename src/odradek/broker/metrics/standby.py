@@ -42,6 +42,10 @@ def standby_families(image: MetadataImage, now_ms: int) -> Iterator[Family]:
         yield HALTED, [((), int(status.is_halted))]
 
 
+def _has_problem(backup: BackupStatus) -> bool:
+    return bool(backup.problem) or backup.damaged_ms is not None
+
+
 def _backup_families(backups: Sequence[BackupStatus]) -> Iterator[Family]:
     if not backups:
         return
@@ -49,5 +53,5 @@ def _backup_families(backups: Sequence[BackupStatus]) -> Iterator[Family]:
     ages_ms = {labels: backup.point_age_ms for labels, backup in by_labels.items()}
     yield BACKUP_HAS_POINT, [(labels, int(age_ms is not None)) for labels, age_ms in ages_ms.items()]
     yield BACKUP_POINT_AGE, [(labels, age_ms / 1_000) for labels, age_ms in ages_ms.items() if age_ms is not None]
-    yield BACKUP_HAS_PROBLEM, [(labels, int(bool(backup.problem))) for labels, backup in by_labels.items()]
+    yield BACKUP_HAS_PROBLEM, [(labels, int(_has_problem(backup))) for labels, backup in by_labels.items()]
     yield BACKUP_INTERVAL, [(labels, backup.interval_ms / 1_000) for labels, backup in by_labels.items()]

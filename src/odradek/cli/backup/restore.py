@@ -23,7 +23,7 @@ from odradek.backup.batches import retrying
 from odradek.backup.errors import DamagedObject
 from odradek.backup.gaps import choice_warnings
 from odradek.backup.histories import History, choose_point
-from odradek.backup.incomplete_restore import lack_warnings
+from odradek.backup.incomplete_restore import lack_texts, require_whole
 from odradek.backup.names import ObjectName, point_time_text
 from odradek.backup.original_check import has_advanced, observation_ms, replaced_histories
 from odradek.backup.reader import ClusterState, HistoryReader
@@ -37,6 +37,7 @@ from odradek.base.errors import StorageFailure
 from odradek.base.units import duration_text
 from odradek.buckets.bucket import Bucket
 from odradek.cli.backup.bucket_options import DAMAGE_HELP, add_bucket_arguments, backup_failures, bucket_of, folder_of
+from odradek.cli.backup.restore_incomplete import ALLOW_INCOMPLETE, incomplete_point_failures
 from odradek.cli.backup.restore_passwords import OMITTED_PASSWORDS, unlock_passwords
 from odradek.cli.backup.restore_report import Progress, changed_default_lines, check_space, plan_lines
 from odradek.cli.backup.restore_security import check_security, install_secret
@@ -56,6 +57,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_bucket_arguments(parser)
     parser.add_argument("--at", type=point_time, metavar="TIME", help="2h, 'yesterday 14:00'; default: the last point")
     parser.add_argument("--history", metavar="NAME", help="if the bucket has several clusters")
+    parser.add_argument(ALLOW_INCOMPLETE, action="store_true", help="accept a point that lacks a partition")
     which = parser.add_mutually_exclusive_group()
     which.add_argument("--data", type=Path, metavar="DIR", help="an empty directory for `odradek up`")
     which.add_argument("-c", "--config", type=Path, metavar="FILE", help="or a node's server.properties")
@@ -108,7 +110,7 @@ def run(options: argparse.Namespace) -> int:
     _check_outside_bucket(options.url, target)
     threads = ThreadPoolExecutor(THREADS, "restore")
     try:
-        with backup_failures():
+        with backup_failures(), incomplete_point_failures(options):
             try:
                 _restore(options, target, bucket_of(options), threads)
             except DamagedObject as error:
@@ -144,6 +146,8 @@ def _restore(options: argparse.Namespace, target: Target, bucket: Bucket, thread
     state = retrying(reader.state_at, time.sleep)(point)
     plan = earlier_plan
     if plan is None:
+        if not options.allow_incomplete:
+            require_whole(reader, state, None, time.sleep)
         usual_plan = new_plan(state, histories, target.machines, target.voter_id, clock.now_ms(), rng, is_rehearsal=options.rehearse)
         plan = target.adjusted(usual_plan, state)
     nodes = target.nodes(plan)
@@ -157,7 +161,7 @@ def _restore(options: argparse.Namespace, target: Target, bucket: Bucket, thread
     if earlier_plan is None:
         for warning in choice_warnings(reader.history.points, point, at_ms):
             print(f"warning: {warning}")
-    for warning in lack_warnings(state, reader.history.points):
+    for warning in lack_texts(state):
         print(f"warning: {warning}")
     if plan.omits_passwords:
         print(f"warning: {OMITTED_PASSWORDS}")

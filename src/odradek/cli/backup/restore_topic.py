@@ -20,6 +20,7 @@ from odradek.backup.topic.points import Point, Points
 from odradek.backup.topic.restore import Plan, Request, TopicRestore
 from odradek.base.units import bytes_text
 from odradek.cli.backup.bucket_options import backup_failures, bucket_of
+from odradek.cli.backup.restore_incomplete import incomplete_point_failures
 from odradek.cli.backup.restore_passwords import OMITTED_PASSWORDS, unlock_passwords
 from odradek.cli.backup.topic_schemas import schema_warnings
 from odradek.cli.common.assignments import parse_assignments
@@ -43,6 +44,7 @@ def restore_topic(options: argparse.Namespace, at_ms: int | None) -> int:
         target=options.topic if options.target is None else options.target,
         at_ms=at_ms,
         history=options.history,
+        allows_incomplete=options.allow_incomplete,
         settings=parse_assignments(options.set, option="--set"),
     )
     threads = ThreadPoolExecutor(THREADS, "restore")
@@ -76,7 +78,8 @@ async def _restore(options: argparse.Namespace, admin: AdminClient, points: Poin
     registry = registry_of(options, is_optional=options.registry is None)
     restore = TopicRestore(admin, points, request, lambda: time.time_ns() // 1_000_000, progress.show)
     try:
-        plan = await restore.plan(partial(_unlock, options))
+        with incomplete_point_failures(options):
+            plan = await restore.plan(partial(_unlock, options))
     finally:
         progress.line.clear()
     plan.warnings += schema_warnings(registry, plan, request)

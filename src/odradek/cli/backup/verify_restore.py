@@ -16,7 +16,8 @@ from odradek.backup.batches import retrying
 from odradek.backup.comparison import ClusterComparison, bucket_differences, compare_with_cluster
 from odradek.backup.gaps import choice_warnings, spacing_ms_max
 from odradek.backup.histories import History, choose_point
-from odradek.backup.incomplete_restore import lack_warnings
+from odradek.backup.incomplete import complete_point_hint
+from odradek.backup.incomplete_restore import lack_texts
 from odradek.backup.names import ObjectName, history_name, point_time_text
 from odradek.backup.reader import ClusterState, HistoryReader
 from odradek.backup.restore import Restore
@@ -33,9 +34,9 @@ from odradek.cli.output.status_line import status_line
 from odradek.cli.output.table import JSON
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.client.admin.admin_client import AdminClient
-from odradek.health.backup import backup_problem
+from odradek.health.backup import backup_problem, point_age_ms_max
 from odradek.metadata.backup_leases import BACKUP, lease_key
-from odradek.protocol.standby import BACKUP_DELAY_MS_MAX, BackupStatus, StandbyStatus
+from odradek.protocol.standby import BackupStatus, StandbyStatus
 from odradek.storage.files.filesystem import RealFileSystem
 
 
@@ -87,7 +88,7 @@ def restore_and_compare(
             differences.append(f"the cluster has stored a point at {point_time_text(stored_ms)}, which the bucket lacks")
     report = _report(options, state, differences, comparison)
     report.notes += choice_warnings(points, point, at_ms)
-    lacks = list(lack_warnings(state, points))
+    lacks = [f"{lack}; {complete_point_hint(points, point)}" for lack in lack_texts(state)]
     if at_ms is None:
         report.failures += [CommandFailed(lack, help_line="`odradek status` shows the cause") for lack in lacks]
     else:
@@ -109,7 +110,7 @@ def outdated_default(points: Sequence[ObjectName], backup: BackupStatus | None, 
     what = f"a restore would use the point of {point_time_text(default.time_ms)}"
     age_ms, allowed_ms = abs(now_ms - default.time_ms), spacing_ms_max(points)
     if backup is not None and backup.point_ms is not None and backup.point_age_ms is not None:
-        allowed_ms = backup.interval_ms + BACKUP_DELAY_MS_MAX
+        allowed_ms = point_age_ms_max(backup.interval_ms)
         # The cluster's clock decides, because it has set the times of the points.
         age_ms = min(backup.point_age_ms, abs(backup.point_ms + backup.point_age_ms - default.time_ms))
         stored = next((point for point in reversed(points) if point.time_ms == backup.point_ms), None)
