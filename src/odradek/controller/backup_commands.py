@@ -55,9 +55,7 @@ def claim(image: MetadataImage, command: Json, now_ms: int) -> list[MetadataReco
         return []
     if _is_held(present, now_ms) and present.problem_kind != BACKUP_STORE_FAILS:
         raise RequestRefused(ErrorCode.POLICY_VIOLATION, "Another service writes this backup.")
-    if present.problem_kind == BACKUP_ARCHIVED:
-        # Another writer does not change that.
-        claimed = claimed._replace(problem=present.problem, problem_kind=present.problem_kind, problem_command=present.problem_command)
+    claimed = _with_earlier_problem(claimed, present)
     claimed = claimed._replace(head=present.head, point_ms=present.point_ms, incomplete_point_ms=present.incomplete_point_ms)
     return [claimed._replace(damaged_ms=present.damaged_ms).record()]
 
@@ -71,7 +69,8 @@ def renew(image: MetadataImage, command: Json, now_ms: int) -> list[MetadataReco
     if int(command["number"]) <= lease.number:
         return []
     writer = "" if command["is_released"] else lease.writer
-    lease = _with_problem(lease._replace(renewed_ms=now_ms, writer=writer, number=int(command["number"])), command)
+    renewed = _with_problem(lease._replace(renewed_ms=now_ms, writer=writer, number=int(command["number"])), command)
+    lease = renewed if "ends" in command or renewed.problem else _with_earlier_problem(renewed, lease)
     if command.get("point_ms") is not None:
         lease = lease._replace(point_ms=int(command["point_ms"]), incomplete_point_ms=None)
     if command.get("incomplete_point_ms") is not None:
@@ -122,6 +121,15 @@ def _with_problem(lease: BackupLease, command: Json) -> BackupLease:
         raise ValueError(f"a command of at most {COMMAND_WORDS_MAX} words")
     kind = _text(command.get("problem_kind", ""))
     return lease._replace(problem=command["problem"][:TEXT_LENGTH_MAX], problem_kind=kind, problem_command=words)
+
+
+def _with_earlier_problem(lease: BackupLease, earlier: BackupLease) -> BackupLease:
+    """A starting writer has not looked for archived objects yet, and a failure may have hidden them. So the status must not become ok."""
+    if earlier.problem_kind not in ("", BACKUP_STORE_FAILS, BACKUP_ARCHIVED):
+        return lease
+    # With the first kind, another service would take over.
+    kind = "" if earlier.problem_kind == BACKUP_STORE_FAILS else earlier.problem_kind
+    return lease._replace(problem=earlier.problem, problem_kind=kind, problem_command=earlier.problem_command)
 
 
 def _has_damage_expired(lease: BackupLease, window_ms: int | None) -> bool:
