@@ -9,6 +9,7 @@ from odradek.broker.logs import cleaner_peers
 from odradek.client.admin.core.config_calls import Resource
 from odradek.config.broker.log_settings import LOG_CLEANER_DELETE_RETENTION_MS
 from odradek.config.resource_type import ResourceType
+from odradek.config.topic.log_configuration import LONG_MAX
 from odradek.config.topic.settings import DELETE_RETENTION_MS
 from odradek.storage.cleaner import cleaning
 from tests.broker.logs.compacted_cluster import PARTITION, compact_repeatedly, put, run, stored
@@ -118,5 +119,26 @@ def test_tombstone_stays_while_a_coordinator_does_not_report(monkeypatch):
         await delete_key(cluster, machine, {"current": 2})
 
         assert replicas(cluster) == [[TOMBSTONE]] * 3
+
+    run(scenario)
+
+
+def test_compaction_is_repeated_once_the_coordinator_reports_again(monkeypatch):
+    """This needs neither `max.compaction.lag.ms` nor another write."""
+    monkeypatch.setattr(cleaner_peers, "GROUP_CHECK_MS", 3_600_000)
+
+    async def no_report(*_):
+        return {}
+
+    async def scenario(cluster, machine):
+        with monkeypatch.context() as outage:
+            outage.setattr(positions.GroupPositions, "_report_of", no_report)
+            await delete_key(cluster, machine, {"current": 2}, {"max.compaction.lag.ms": str(LONG_MAX), "segment.ms": "500"})
+            await asyncio.sleep(5)
+            assert replicas(cluster) == [[TOMBSTONE]] * 3
+
+        await asyncio.sleep(5)
+
+        assert replicas(cluster) == [[]] * 3
 
     run(scenario)

@@ -33,6 +33,7 @@ from odradek.config.topic.settings import DELETE_RETENTION_MS
 from odradek.controller.topic_names import GROUP_METADATA_TOPIC
 from odradek.coordinator.group.offsets.store import OffsetsByTopic
 from odradek.metadata.image import MetadataImage
+from odradek.storage.cleaner.removal_bounds import UNKNOWN_GROUPS_OFFSET
 
 KEY_PREFIX: Final = "odradek.group.position."
 # The partitions of `__consumer_offsets` that a response covers.
@@ -82,7 +83,7 @@ class GroupPositions:
             for chunk in batched(keys, KEYS_PER_REQUEST_MAX, strict=False):
                 offsets |= await self._query(chunk)
             self._offsets, self._queried_ms = offsets, now_ms
-        return self._offsets.get(key, 0)
+        return self._offsets.get(key, UNKNOWN_GROUPS_OFFSET)
 
     async def _query(self, keys: Sequence[str]) -> dict[str, int]:
         topic = self._parts.metadata.image.topics.by_name.get(GROUP_METADATA_TOPIC)
@@ -91,7 +92,7 @@ class GroupPositions:
         reports = await asyncio.gather(*(self._report_of(leader, keys) for leader in leaders))
         covered = {text for report in reports for text in report.get(SHARDS_KEY, "").split()}
         if not covered.issuperset(map(str, shards)):
-            return dict.fromkeys(keys, 0)
+            return dict.fromkeys(keys, UNKNOWN_GROUPS_OFFSET)
         return {key: min((int(report[key]) for report in reports if key in report), default=LONG_MAX) for key in keys}
 
     async def _report_of(self, broker_id: int, keys: Sequence[str]) -> Mapping[str, str]:

@@ -32,7 +32,7 @@ from odradek.config.topic.log_configuration import LONG_MAX
 from odradek.metadata.standby_presence import has_standby_state
 from odradek.protocol.node_problems import Problem
 from odradek.storage.cleaner.cleanable import clean_offset_of
-from odradek.storage.cleaner.removal_bounds import KEEP_ALL, UNBOUNDED, RemovalBounds, removal_bounds
+from odradek.storage.cleaner.removal_bounds import KEEP_ALL, UNBOUNDED, UNKNOWN_GROUPS_OFFSET, RemovalBounds, removal_bounds
 from odradek.storage.log.log import Log
 
 log = logging.getLogger(__name__)
@@ -145,22 +145,25 @@ class CleanerPeers:
                 if state.withheld_count and bounds.exceeds(state.bounds):
                     released.append(Release(partition.log, was_blocked=not state.bounds.exceeds(KEEP_ALL)))
         for held, state in list(self._states.items()):
-            if state.is_awaited and await self._is_released_by_groups(held, state):
+            if state.is_awaited and (release := await self._release_by_groups(held, state)) is not None:
                 state.is_awaited = False
-                released.append(Release(held, was_blocked=False))
+                released.append(release)
         return released
 
-    async def _is_released_by_groups(self, held: Log, state: _LogState) -> bool:
+    async def _release_by_groups(self, held: Log, state: _LogState) -> Release | None:
         partition = self._partition_of(held)
         if partition is None:
-            return False
+            return None
         now_ms = self._clock.monotonic_ms()
         if not self._readers.waits_for_groups(partition) or now_ms - state.cleaned_ms >= GROUP_COMPACTION_MS:
-            return True
-        if now_ms - state.groups_checked_ms < GROUP_CHECK_MS:
-            return False
+            return Release(held, was_blocked=False)
+        # A coordinator is usually back within seconds, as after every start.
+        was_blocked = state.bounds.groups_offset == UNKNOWN_GROUPS_OFFSET
+        if not was_blocked and now_ms - state.groups_checked_ms < GROUP_CHECK_MS:
+            return None
         state.groups_checked_ms = now_ms
-        return await self._readers.lowest_offset(partition) > state.bounds.groups_offset
+        has_advanced = await self._readers.lowest_offset(partition) > state.bounds.groups_offset
+        return Release(held, was_blocked) if has_advanced else None
 
     def withheld(self) -> dict[int, dict[str, int]]:
         """The number of expired tombstones and markers that are kept for each stalled replica, by broker id and topic."""

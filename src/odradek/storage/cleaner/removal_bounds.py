@@ -21,6 +21,8 @@ from odradek.config.topic.log_configuration import LONG_MAX
 
 # Counted from a tombstone's first compaction. An abandoned group must not keep deleted keys forever.
 GROUP_WAIT_MS_MAX: Final = 30 * 86_400_000
+# The `groups_offset` while a coordinator does not report, so that any group may need any tombstone.
+UNKNOWN_GROUPS_OFFSET: Final = -1
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

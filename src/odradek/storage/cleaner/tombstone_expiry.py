@@ -9,8 +9,8 @@ therefore count towards `min.cleanable.dirty.ratio`. A batch counts only until t
 no repeated work.
 
 A compaction holds back the expired batches that a replica, a standby, a backup or a group still needs. They count again once they are
-released. A backup that builds a base *blocks* every removal, as does a replica that is down. A blocked compaction is repeated after the
-release, because the next one may be weeks away, and may be blocked too.
+released. A backup that builds a base *blocks* every removal, as does a replica or a group coordinator that is down. A blocked compaction
+is repeated after the release, because the next one may be weeks away, and may be blocked too.
 """
 
 from __future__ import annotations
