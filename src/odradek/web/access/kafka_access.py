@@ -233,8 +233,9 @@ async def kafka_access(
     async with Admin(settings={**connection_settings(client), "default.api.timeout.ms": round(TIMEOUT_S * 1_000)}) as admin:
         await admin.describe_cluster()
         access = KafkaAccess(admin, client, audit, super_users, now_s)
-        await access.acls.read()
-        if access.acls.failure is not None:
-            raise StartRefused(f"--kafka-acls cannot be enforced: {access.acls.failure}")
-        async with aclosing(access.acls), repeating(access.acls.refresh, POLL_S), repeating(access.logins.verify_all, VERIFY_S):
-            yield access
+        async with aclosing(access.acls):
+            await access.acls.read()
+            if access.acls.failure is not None:
+                raise StartRefused(f"--kafka-acls cannot be enforced: {access.acls.failure}")
+            async with repeating(access.acls.refresh, POLL_S), repeating(access.logins.verify_all, VERIFY_S):
+                yield access
