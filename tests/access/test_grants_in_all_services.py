@@ -4,7 +4,7 @@ import json
 import os
 import random
 import ssl
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 
 import httpx
@@ -14,7 +14,7 @@ from confluent_kafka.admin import AdminClient
 
 from tests.access import grant_histories as histories
 from tests.access.cluster import authorized_operations, login
-from tests.access.connect_workers import sink
+from tests.access.connect_workers import sink, source
 from tests.access.grant_histories import ADMIN, TABLES, TEAMS, USERS, VIEWS, topic_of
 from tests.sampling import random_seed
 from tests.support.odradek_node import free_port
@@ -27,6 +27,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(1_500)]
 STEPS = 30
 SERVICES = ("registry", "connect", "sql", "rest", "console", "postgres")
 CERTIFICATE = "east.security/certificate.pem"
+KEY_SCHEMA = {"schema": json.dumps("string")}
 
 
 class Platform:
@@ -68,18 +69,31 @@ class Platform:
             except psycopg.errors.UndefinedTable, psycopg.errors.InsufficientPrivilege:
                 return False
 
-    def reads_in_console(self, user, topic):
-        base = self.url("console", "/c/local/")
-        with self.http() as client:
-            token = client.get(f"{base}missing").text.partition('"csrf-token" content="')[2].partition('"')[0]
-            fields = list(zip(("user", "password"), login(user), strict=True))
-            client.post(f"{base}sign-in", json=fields, headers={"x-csrf-token": token}).raise_for_status()
-            return "secret" in client.get(f"{base}topic/{topic}/export").text.lower()
+    def writes_in_sql(self, user, table):
+        with self.postgres(user) as connection:
+            try:
+                connection.execute(f"INSERT INTO {table} VALUES (2, 9)")
+            except psycopg.errors.UndefinedTable, psycopg.errors.InsufficientPrivilege:
+                return False
+        return True
 
-    def reads_in_connect(self, user, topic):
-        """The connector is created stopped, so it never calls its URL."""
+    @contextmanager
+    def console(self, user):
+        with self.http() as client:
+            client.base_url = self.url("console", "/c/local/")
+
+            def load_csrf_token():
+                client.headers["x-csrf-token"] = client.get("missing").text.partition('"csrf-token" content="')[2].partition('"')[0]
+
+            load_csrf_token()
+            client.post("sign-in", json=list(zip(("user", "password"), login(user), strict=True))).raise_for_status()
+            load_csrf_token()
+            yield client
+
+    def may_create_connector(self, user, config):
+        """The connector is created stopped, so it never runs."""
         name = f"probe-{user}"
-        body = {"name": name, "config": sink(f"http://127.0.0.1:{free_port()}", topic), "initial_state": "STOPPED"}
+        body = {"name": name, "config": config, "initial_state": "STOPPED"}
         with self.http(user) as client:
             response = client.post(self.url("connect", "/connectors"), json=body)
             assert response.status_code in (201, 403), response.text
@@ -87,21 +101,46 @@ class Platform:
                 client.delete(self.url("connect", f"/connectors/{name}")).raise_for_status()
         return response.status_code == 201
 
+    def reads(self, user, table):
+        topic = topic_of(table)
+        with (
+            self.http(user) as client,
+            client.stream("GET", self.url("rest", f"/topics/{topic}/events?from=earliest")) as events,
+            self.console(user) as console,
+        ):
+            return {
+                "rest": events.status_code == 200,
+                "sql": self.reads_in_sql(user, table),
+                "console": "secret" in console.get(f"topic/{topic}/export").text.lower(),
+                "connect": self.may_create_connector(user, sink(f"http://127.0.0.1:{free_port()}", topic)),
+            }
+
+    def writes(self, user, table):
+        """REST and the console write tombstones, which need no schema."""
+        topic = topic_of(table)
+        binary = {"content-type": "application/vnd.kafka.binary.v2+json"}
+        with self.http(user) as client, self.console(user) as console:
+            responses = {
+                "rest": client.post(self.url("rest", f"/topics/{topic}"), json={"records": [{"value": None}]}, headers=binary),
+                "registry": client.post(self.url("registry", f"/subjects/{topic}-key/versions"), json=KEY_SCHEMA),
+                "console": console.post(f"topic/{topic}/produce", json=[("key_encoding", "text"), ("value_encoding", "null")]),
+            }
+        for service, response in responses.items():
+            assert response.status_code in (200, 403), (service, response.text)
+        found = {service: response.status_code == 200 for service, response in responses.items()}
+        return found | {"sql": self.writes_in_sql(user, table), "connect": self.may_create_connector(user, source(topic))}
+
     def access(self):
         """Check that the services agree with the broker, and return what each user may do."""
         found = {}
         for user in USERS:
             for table, operations in self.kafka_operations(user).items():
                 topic = topic_of(table)
-                with self.http(user) as client, client.stream("GET", self.url("rest", f"/topics/{topic}/events?from=earliest")) as events:
+                reads, writes = self.reads(user, table), self.writes(user, table)
+                with self.http(user) as client:
                     has_schema = client.get(self.url("registry", f"/subjects/{topic}-key/versions/latest")).status_code == 200
-                reads = {
-                    "rest": events.status_code == 200,
-                    "sql": self.reads_in_sql(user, table),
-                    "console": self.reads_in_console(user, topic),
-                    "connect": self.reads_in_connect(user, topic),
-                }
                 assert reads == dict.fromkeys(reads, "READ" in operations), (user, topic)
+                assert writes == dict.fromkeys(writes, "WRITE" in operations), (user, topic)
                 assert has_schema == bool(operations & {"READ", "WRITE"}), (user, topic)
                 found[user, table] = operations
             found |= {(user, view): self.reads_in_sql(user, view) for view in VIEWS}
@@ -129,7 +168,7 @@ def run_history(platform, rng):
     with platform.http(ADMIN) as client:
         for table in TABLES:
             url = platform.url("registry", f"/subjects/{topic_of(table)}-key/versions")
-            client.post(url, json={"schema": json.dumps("string")}).raise_for_status()
+            client.post(url, json=KEY_SCHEMA).raise_for_status()
 
 
 def test_services_agree_after_a_restart_a_failover_and_a_restore(tmp_path, monkeypatch, request):

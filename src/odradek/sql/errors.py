@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable
 from typing import NamedTuple, Self
 
 from odradek.base.errors import OdradekError
-from odradek.sql.sqlstates import NOT_SUPPORTED, UNDEFINED_OBJECT
+from odradek.sql.sqlstates import NOT_SUPPORTED, UNDEFINED_OBJECT, UNDEFINED_TABLE
 
 # The number of characters that `SqlError.render` shows on each side of the position in a long line.
 _CONTEXT = 60
@@ -82,6 +82,8 @@ class WrongType(SqlError):
 
 class NotFound(SqlError):
     """The caller sees no stream, table, view or topic with this `name`."""
+
+    sqlstate = UNDEFINED_TABLE
 
     def __init__(self, name: str, message: str, position: Position | None = None, hint: str | None = None) -> None:
         super().__init__(message, position, hint)
