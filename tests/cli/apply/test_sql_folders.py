@@ -297,6 +297,7 @@ def test_an_export_follows_alter_rename_and_dropped_types(site, new_site):
     site.run("""CREATE MATERIALIZED VIEW @reader AS SELECT * FROM @old; ALTER MATERIALIZED VIEW @old RENAME TO @new;""")
     files, other = site.export(), new_site()
 
+    assert "CREATE VIEW @plain AS" in site.general("".join(files.values()))
     assert site.apply(files) == []
     other.run(EVENTS + "DROP STREAM @events")
     other.apply(files)

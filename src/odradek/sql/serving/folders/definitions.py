@@ -272,13 +272,19 @@ def without_spelling(query: Query) -> Query:
     return map_references(query, lambda reference: replace(reference, written=""))
 
 
+def _standard_name(name: str) -> str:
+    quoted = quoted_if_needed(name)
+    return name.lower() if quoted == name else quoted
+
+
 def text_of(statement: s.Statement, dialect: Dialect) -> str:
     """Format a statement's name, options and properties. Its columns and its query stay as they were written."""
+    quote = _standard_name if dialect.is_standard else quoted_if_needed
     if isinstance(statement, s.CreateType):
-        return f"CREATE TYPE {quoted_if_needed(statement.name)} AS {statement.type.format(quoted_if_needed)};"
+        return f"CREATE TYPE {quote(statement.name)} AS {statement.type.format(quote)};"
     if isinstance(statement, s.CreateIndex):
-        name, *columns = map(quoted_if_needed, (statement.name, *statement.columns))
-        view = ".".join(map(quoted_if_needed, statement.view.split(".", 1)))
+        name, *columns = map(quote, (statement.name, *statement.columns))
+        view = ".".join(map(quote, statement.view.split(".", 1)))
         return f"CREATE {'UNIQUE ' * statement.is_unique}INDEX {name} ON {view} ({', '.join(columns)});"
     if isinstance(statement, s.CreateDatabaseSource):
         return format_statement(statement)
@@ -293,7 +299,7 @@ def text_of(statement: s.Statement, dialect: Dialect) -> str:
     query_at = keys.index(";" if isinstance(statement, s.CreateSource) else "AS")
     properties_at = next((index for index in range(query_at) if keys[index : index + 2] == ["WITH", "("]), query_at)
     noun = " ".join(key for key in keys[1 : noun_at + 1] if key not in ("OR", "REPLACE"))
-    head = f"CREATE {'OR REPLACE ' * statement.or_replace}{noun} {quoted_if_needed(statement.name)}"
+    head = f"CREATE {'OR REPLACE ' * statement.or_replace}{noun} {quote(statement.name)}"
     if columns_at < properties_at:
         head += " " + text[tokens[columns_at].start : tokens[properties_at - 1].start + 1]
     head += format_properties(getattr(statement, "properties", {}))
