@@ -30,6 +30,7 @@ from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.formats.codecs import Formats
 from odradek.sql.language.formats.double_range import EXTREME_NUMBER
 from odradek.sql.language.rows.source_rows import key_reader
+from odradek.sql.language.types.schema import Column
 from odradek.sql.language.types.sql_types import (
     BIGINT,
     DATE,
@@ -63,10 +64,8 @@ def value_decoder(source: Source, used: Collection[str], formats: Formats) -> Va
     spec, values = source.value_format, source.schema.values
     if spec.unwrap or not values or spec.has_standard_encoding or spec.is_debezium:
         return None
-    fields = {column.name: column.type for column in values if column.name in used}
-    written = {name: _written_type(sql_type) for name, sql_type in fields.items()}
-    if spec.name == "JSON" and can_decode(written, folds_case=True):
-        return ValueDecoder(list(fields), partial(_decode_json, fields, written, formats.checks_doubles))
+    if spec.name == "JSON":
+        return _json_decoder([column for column in values if column.name in used], formats)
     if spec.name == "AVRO":
         # A query that only counts must still skip unreadable records.
         indexes = [index for index, column in enumerate(values) if column.name in used] or [0]
@@ -75,6 +74,16 @@ def value_decoder(source: Source, used: Collection[str], formats: Formats) -> Va
         )
         return ValueDecoder([values[index].name for index in indexes], reader.decode_regular)
     return None
+
+
+def _json_decoder(columns: Sequence[Column], formats: Formats) -> ValueDecoder | None:
+    if formats.is_inferred and any(column.label is None for column in columns):
+        return None
+    fields = {column.standard_name if formats.is_inferred else column.name: column.type for column in columns}
+    written = {key: _written_type(sql_type) for key, sql_type in fields.items()}
+    if not can_decode(written, folds_case=not formats.is_inferred):
+        return None
+    return ValueDecoder([column.name for column in columns], partial(_decode_json, fields, written, formats))
 
 
 def has_scalar_array(sql_type: SqlType) -> bool:
@@ -90,14 +99,14 @@ def _written_type(sql_type: SqlType) -> SqlType:
 
 
 def _decode_json(
-    fields: Mapping[str, SqlType], written: Mapping[str, SqlType], checks_doubles: bool, values: pa.Array
+    fields: Mapping[str, SqlType], written: Mapping[str, SqlType], formats: Formats, values: pa.Array
 ) -> list[pa.Array] | None:
-    arrays = decode_fields(values, written, folds_case=True)
-    if arrays is None or (checks_doubles and _may_have_underflow(values, arrays)):
+    arrays = decode_fields(values, written, folds_case=not formats.is_inferred)
+    if arrays is None or (formats.checks_doubles and _may_have_underflow(values, arrays)):
         return None
     try:
         return [
-            json_times.parsed_strictly(array, sql_type) if written[name] == STRING != sql_type else array
+            json_times.parsed_strictly(array, sql_type, is_inferred=formats.is_inferred) if written[name] == STRING != sql_type else array
             for array, (name, sql_type) in zip(arrays, fields.items(), strict=True)
         ]
     except pa.ArrowInvalid:

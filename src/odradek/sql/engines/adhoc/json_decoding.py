@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from codecs import BOM_UTF8
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final, final
@@ -87,7 +88,7 @@ class FieldParser:
         if data is None:
             return []
         try:
-            texts = _split(data) or {}
+            texts = _split(data.removeprefix(BOM_UTF8)) or {}
         except DECODE_ERRORS:
             misfits[number] = f"the value {data[:60].decode(errors='replace')!r} is not a JSON object"
             return []

@@ -46,13 +46,13 @@ def parsed(texts: pa.Array, sql_type: SqlType) -> pa.Array:
     return texts.cast(_ARROW_TYPES[sql_type]).cast(pa.int64()) if sql_type in _ARROW_TYPES else texts
 
 
-def parsed_strictly(texts: pa.Array, sql_type: SqlType) -> pa.Array:
-    """Like `parsed`, for a column of a stream, in which a time without an offset is in UTC. Raises ArrowInvalid."""
+def parsed_strictly(texts: pa.Array, sql_type: SqlType, *, is_inferred: bool = False) -> pa.Array:
+    """Like `parsed`, for a column of a stream. In a declared one, a time without an offset is in UTC. Raises ArrowInvalid."""
     pattern = _USUAL_DATE if sql_type == DATE else _USUAL_DATE + _USUAL_TIME
     if pc.match_substring_regex(texts, f"^{pattern}$").false_count:
         raise pa.ArrowInvalid("a time has an unusual form")
-    if sql_type == DATE:
-        return parsed(texts, DATE)
+    if sql_type == DATE or is_inferred:
+        return parsed(texts, sql_type)
     # Arrow takes long to reject a column, so the first value decides. A mix of both forms is rejected.
     has_offset = any(time_type(text) == TIMESTAMP_TZ for text in texts.drop_null()[:1].to_pylist())
     return parsed(texts, TIMESTAMP_TZ if has_offset else TIMESTAMP_US)

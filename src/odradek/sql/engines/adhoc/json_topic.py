@@ -7,6 +7,7 @@ the type of their majority, which only a scan of the whole topic can determine.
 from __future__ import annotations
 
 import reprlib
+from codecs import BOM_UTF8
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from types import GenericAlias
@@ -43,7 +44,7 @@ def json_objects(values: Iterable[bytes | None], *, keeps_digits: bool) -> list[
     found, decode = [], json_decoder(keeps_digits=keeps_digits)
     for data in filter(None, values):
         try:
-            found.append(decode(data))
+            found.append(decode(data.removeprefix(BOM_UTF8)))
         except DECODE_ERRORS:
             continue
     return [one for one in found if type(one) is dict]
@@ -164,7 +165,7 @@ class JsonTopic:
             self._nested_keys.clear()
             values = byte_strings(records["value"])
             parsed = exact_parser.parse_any(values, misfits, keys.append)
-            columns = [_converted(field, column, misfits) for field, column in zip(fields, parsed, strict=True)]
+            columns = [_converted(field, self._shown_name(field), column, misfits) for field, column in zip(fields, parsed, strict=True)]
             if misfits or keys or self._nested_keys:
                 self._run.irregular_count += 1
             if may_restart and keys:
@@ -182,6 +183,9 @@ class JsonTopic:
             return list(map(Storage.array, storages, columns))
 
         return decode
+
+    def _shown_name(self, field: JsonField) -> str:
+        return field.key if self._is_standard else field.name
 
     def _report(self, misfits: dict[int, str], keys: list[str]) -> None:
         for number, detail in misfits.items():
@@ -214,7 +218,7 @@ class JsonTopic:
             )
 
 
-def _converted(field: JsonField, values: Sequence[Any], misfits: dict[int, str]) -> list[Any]:
+def _converted(field: JsonField, name: str, values: Sequence[Any], misfits: dict[int, str]) -> list[Any]:
     # msgspec would round a long integer or a LongNumber.
     may_round = field.inferred == EXACT_DOUBLE and not set(map(type, values)) <= {float, type(None)}
     if field.shape.is_plain and field.shape.type not in json_times.TIME_TYPES and not may_round:
@@ -225,9 +229,9 @@ def _converted(field: JsonField, values: Sequence[Any], misfits: dict[int, str])
         try:
             result.append(None if one is None else convert(one))
         except NestedMisfit as odd:
-            misfits.setdefault(len(result), f"{field.name}{odd.path} is a {odd.expected}, but a record has {reprlib.repr(odd.value)[:60]}")
+            misfits.setdefault(len(result), f"{name}{odd.path} is a {odd.expected}, but a record has {reprlib.repr(odd.value)[:60]}")
             result.append(odd.converted)
         except Misfit, RecursionError:
-            misfits.setdefault(len(result), f"{field.name} is a {field.shape.type} column, but a record has {reprlib.repr(one)[:60]}")
+            misfits.setdefault(len(result), f"{name} is a {field.shape.type} column, but a record has {reprlib.repr(one)[:60]}")
             result.append(None)
     return result

@@ -77,6 +77,9 @@ class ViewSource:
             return []
         return [column for column in self.definition.schema.values if column.name in names and DOUBLE in nested_types(column.type)]
 
+    def value_formats(self, formats: Formats) -> Formats:
+        return formats.for_inferred_columns() if self.checks_numbers else formats
+
     def open_keys(self, formats: Formats) -> Callable[[bytes | None, Sequence[Header]], Row]:
         return key_reader(self.definition, formats)
 
@@ -84,8 +87,7 @@ class ViewSource:
         """Takes the indexes of the columns to read, in any order. The reader returns None for a deletion."""
         source, names = self.definition, [self.columns[index].name for index in used]
         if not self.is_declared and source.schema.headers:
-            formats = formats.for_inferred_columns() if self.checks_numbers else formats
-            read_row, doubles = topic_reader(source, formats, used), self.checked_doubles(names)
+            read_row, doubles = topic_reader(source, self.value_formats(formats), used), self.checked_doubles(names)
             return _without_rounding(read_row, source, doubles) if doubles else read_row
         plain = {one.name for one in (*source.schema.keys, *source.schema.values)}
         if source.window is None and source.timestamp is None and {*names} <= plain:
@@ -116,7 +118,7 @@ def _widened(column: Column) -> Column:
 
 
 def _without_rounding(read: Callable[[RawRecord], Row], source: Source, columns: Sequence[Column]) -> Callable[[RawRecord], Row]:
-    row_type = StructType(tuple(Field(column.name, column.type) for column in columns))
+    row_type = StructType(tuple(Field(column.standard_name, column.type) for column in columns))
 
     def read_exactly(record: RawRecord) -> Row:
         row = read(record)

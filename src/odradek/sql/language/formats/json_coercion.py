@@ -38,6 +38,7 @@ _JSON_KINDS: Final = {bool: "boolean", int: "number", Decimal: "number", str: "s
 DOUBLE_RANGE_PROBLEM: Final = "the number is out of range for DOUBLE; declare a NUMERIC"
 # The default with which a view or a persistent query has `JsonRules.keeps_json`.
 JSON_TEXT: Final = "json-text"
+_TIME_WITH_OFFSET: Final = re.compile(r".*:\d\d(\.\d+)?(Z|[+-][\d:]+)")
 _encode: Final = msgspec.json.Encoder(decimal_format="number").encode
 
 
@@ -47,6 +48,7 @@ class JsonRules(NamedTuple):
     # An array in a text column is its JSON. ksqlDB removes the quotes of its strings.
     keeps_json: bool = False
     # No user has chosen the types. As in an ad hoc query, a string then does not fit a number, nor a number a time.
+    # A key matches only in its own case, and a time has an offset only in a timestamptz.
     is_inferred: bool = False
 
 
@@ -84,6 +86,7 @@ def coercion(sql_type: SqlType, rules: JsonRules = NO_RULES) -> Convert:
         return documents.encoded if sql_type == JSONB else lambda value: _encode(value).decode()
     parse, standard_number = text_parser(sql_type), from_number(sql_type)
     truncates, rejected_kinds = rules.truncates, _other_kinds(sql_type) if rules.is_inferred else ()
+    checks_offset = rules.is_inferred and sql_type in (TIMESTAMP_US, TIMESTAMP_TZ)
 
     def convert(value: Any) -> Any:
         kind = type(value)
@@ -94,6 +97,8 @@ def coercion(sql_type: SqlType, rules: JsonRules = NO_RULES) -> Convert:
                 return value
         elif kind is str:
             parsed = parse(value)
+            if checks_offset and bool(_TIME_WITH_OFFSET.fullmatch(value)) != (sql_type == TIMESTAMP_TZ):
+                raise ValueError("the field has times with and without an offset; declare it with CREATE STREAM, as timestamptz or as text")
             return _double(parsed, truncates) if sql_type.base == "DOUBLE" and "Infinity" not in value else parsed
         elif kind is int or kind is Decimal:
             if isinstance(sql_type, DecimalType):
@@ -181,12 +186,13 @@ def _map(sql_type: MapType, rules: JsonRules) -> Convert:
 
 def _struct(sql_type: StructType, rules: JsonRules) -> Convert:
     fields = [(field.name, coercion(field.type, rules)) for field in sql_type.fields]
+    folds_case = not (rules.is_inferred and sql_type.keeps_case)
 
     def convert(value: Any) -> dict[str, Any]:
         if not isinstance(value, dict):
             raise _mismatch(value, sql_type)
         # An exact match wins over one in another case.
-        found = {key.upper(): item for key, item in value.items()} | value
+        found = {key.upper(): item for key, item in value.items()} | value if folds_case else value
         result = {}
         for name, convert_field in fields:
             item = found.get(name)

@@ -51,9 +51,13 @@ class _RecordReader:
     def __init__(self, columns: Sequence[Column], used: Collection[str] | None, rules: JsonRules, is_exact: bool) -> None:
         self._is_exact = is_exact
         self._rules = rules
-        self._names = [column.name for column in columns]
-        self._used = {column.name: column for column in columns if used is None or column.name in used}
-        self._coerce = coercion(StructType(tuple(Field(column.name, column.type) for column in self._used.values())), rules)
+        # An inferred column has its key as its label, unless that key is a reserved name and got the suffix `_1`.
+        by_name = {column.standard_name if rules.is_inferred else column.name: column for column in columns}
+        self._names = list(by_name)
+        self._used = {name: column for name, column in by_name.items() if used is None or column.name in used}
+        self._suffixed = {name for name, column in self._used.items() if rules.is_inferred and column.label is None}
+        fields = tuple(Field(name, column.type) for name, column in self._used.items())
+        self._coerce = coercion(StructType(fields, keeps_case=rules.is_inferred), rules)
         self._spellings: dict[str, str] = {}
         self._unused: set[str] = set()
         # The field positions of the latest document that was learned. msgspec is fastest if the struct has the same order.
@@ -68,17 +72,25 @@ class _RecordReader:
             return None
         if self._is_exact:
             check_json_fields(data, self._names)
-        values = self._coerce(document)
+        if self._suffixed and isinstance(document, dict):
+            values = self._coerce({name: item for key, item in document.items() for name in self._matching_names(key)})
+        else:
+            values = self._coerce(document)
         if self._rebuilds < _MAX_REBUILDS and self._learn(document):
             self._rebuilds += 1
             self._positions = {key: index for index, key in enumerate(document)}
             self._build()
         return tuple([values.get(name) for name in self._names])
 
+    def _matching_names(self, key: str) -> set[str]:
+        if not self._rules.is_inferred:
+            return {key, key.upper()} & self._used.keys()
+        return ({key} & self._used.keys()) or ({f"{key.lower()}_1"} & self._suffixed)
+
     def _learn(self, keys: Collection[str]) -> bool:
         before = len(self._spellings) + len(self._unused)
         for key in keys:
-            matches = {key, key.upper()} & self._used.keys()
+            matches = self._matching_names(key)
             if not key.isprintable() or '"' in key or "\\" in key or len(key) > 1000 or len(matches) > 1:
                 continue
             if matches:

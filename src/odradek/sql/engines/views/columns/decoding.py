@@ -34,7 +34,7 @@ def open_decoder(step: ReadStep, formats: Formats) -> SourceDecoder | None:
     is_topic = not step.source.is_declared and bool(source.schema.headers)
     reads_keys = any(column.name in used or not is_topic for column in source.schema.keys)
     reads_values = not is_topic or any(column.name in used for column in source.schema.values)
-    values = value_decoder(source, used, formats) if reads_values else None
+    values = value_decoder(source, used, step.source.value_formats(formats)) if reads_values else None
     if reads_values and values is None:
         return None
     if values is not None and step.source.checked_doubles(used):
