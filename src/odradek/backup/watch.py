@@ -137,8 +137,12 @@ class BucketWatch:
                 await self.check_oldest(self._store)
             if is_full_check or self._archived:
                 await self._check_window()
-                for name in self._sample_in_use():
-                    await self._check_in_use(self._store, name)
+                await self.check_sample(self._store)
+
+    async def check_sample(self, store: Store) -> None:
+        """A new writer calls this too, because copied or undeleted objects are younger than their names. Raises LeaseLost."""
+        for name in self._sample_in_use():
+            await self._check_in_use(store, name)
 
     async def check_base(self, store: Store) -> None:
         """Call it before `use_base`. Raises LeaseLost."""

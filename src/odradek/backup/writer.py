@@ -206,6 +206,7 @@ class Writer:
             self._taken, self._positions = taken._replace(topics=head.topics), head.positions
             self._chain.resume(reader.listed(head.entry.base), head.entry)
             self._watch.use_base(head.entry.base, base_extents)
+            await self._watch.check_sample(self._store)
             self._expirer.request(self._chain.base)
 
     async def _read_head(self, reader: HistoryReader, head: str) -> tuple[ClusterState | None, list[Extent]]:
