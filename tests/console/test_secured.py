@@ -96,6 +96,14 @@ def signed_in(url, user, password):
     return session
 
 
+def test_concurrent_sign_ins_of_one_address_are_not_failures(secured):
+    sessions = [Session(secured.url) for _ in range(20)]
+    with ThreadPoolExecutor(len(sessions)) as threads:
+        responses = threads.map(lambda session: session.post("sign-in", {"user": "admin", "password": secured.password}), sessions)
+
+    assert {response.status_code for response in responses} == {200}
+
+
 @pytest.mark.parametrize(("principal", "error"), [("Team:temps", "would match no client"), ("Role:temps", "does not exist")])
 def test_acl_that_matches_nobody_is_rejected(secured, principal, error):
     admin = signed_in(secured.url, "admin", secured.password)

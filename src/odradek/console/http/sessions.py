@@ -13,6 +13,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, final
+from weakref import WeakValueDictionary
 
 from odradek.client.connection.core.address import parse_addresses
 from odradek.console.cluster.access import Access
@@ -55,7 +56,8 @@ class Sessions:
         self._sign_ins: dict[tuple[str, str], SignedIn] = {}
         self._shared: dict[str, Access] = {}
         self._opening = asyncio.Lock()
-        self._attempts: deque[tuple[float, str]] = deque(maxlen=FAILURES_KEPT_MAX)
+        self._failures: deque[tuple[float, str]] = deque(maxlen=FAILURES_KEPT_MAX)
+        self._locks_by_address: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     @staticmethod
     def new_id() -> str:
@@ -93,6 +95,24 @@ class Sessions:
                 self._shared[cluster.name] = access
         return self._shared[cluster.name]
 
+    async def _log_in(self, cluster: ClusterSettings, candidates: Sequence[Credentials], address: str) -> UserLogin:
+        """The attempts of one address take turns, so concurrent ones neither exceed the limit nor count against each other."""
+        async with self._locks_by_address.setdefault(address, asyncio.Lock()):
+            now_s = self._now_s()
+            failure_count = sum(failed == address and now_s - at_s < FAILURE_WINDOW_S for at_s, failed in self._failures)
+            if failure_count >= FAILURES_MAX:
+                raise Failure("Too many failed sign-ins", "Wait a minute and try again.", status=429)
+            # It counts until it succeeds, because the client can disconnect first.
+            attempt = (now_s, address)
+            self._failures.append(attempt)
+            try:
+                login = await log_in(candidates, cluster.client, parse_addresses(cluster.bootstrap))
+            except HttpRefusal as refusal:
+                raise _failure(refusal) from refusal
+            if attempt in self._failures:
+                self._failures.remove(attempt)
+            return login
+
     async def sign_in(
         self, session_id: str, cluster: ClusterSettings, candidates: Sequence[Credentials], address: str, grant: Grant | None = None
     ) -> tuple[str, Access]:
@@ -102,17 +122,8 @@ class Sessions:
             Failure: the broker rejects the credentials or is unreachable, or a limit is reached.
         """
         now_s = self._now_s()
-        if sum(one == address and now_s - at_s < FAILURE_WINDOW_S for at_s, one in self._attempts) >= FAILURES_MAX:
-            raise Failure("Too many failed sign-ins", "Wait a minute and try again.", status=429)
-        # An attempt counts until it succeeds, so concurrent attempts cannot exceed the limit.
-        self._attempts.append(attempt := (now_s, address))
-        try:
-            login = await log_in(candidates, cluster.client, parse_addresses(cluster.bootstrap))
-        except HttpRefusal as refusal:
-            raise _failure(refusal) from refusal
+        login = await self._log_in(cluster, candidates, address)
         await (access := Access(cluster, login)).open()
-        if attempt in self._attempts:
-            self._attempts.remove(attempt)
         await self.sign_out(session_id, cluster)
         own = [key for key, one in self._sign_ins.items() if key[1] == cluster.name and one.login.principal == login.principal]
         if len(own) >= SIGN_INS_PER_USER_MAX:
