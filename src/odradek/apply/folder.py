@@ -116,7 +116,7 @@ def _read_folder(path: Path, values: Mapping[str, str], variable_files: Sequence
     if any(folder.prefixes.values()):
         folder.doubts += missing_subfolders(path, _is_definition)
     if not any((folder.topics, folder.users, folder.roles, folder.acls, folder.quotas, folder.schemas, folder.connectors, folder.sql)):
-        folder.doubts.append(f"{path} defines no resources")
+        folder.doubts.append(f"{path} defines no resources, so delete its last ones with their own commands")
         if not sections:
             raise invalid(path, "the folder has no definitions", "`odradek export DIR` writes those of a cluster")
     return folder
