@@ -82,6 +82,34 @@ def test_a_file_with_offsets_keeps_them(broker: Kafka, tmp_path: Path, content: 
     assert content in offsets.read_text()
 
 
+@pytest.mark.parametrize(
+    ("content", "support", "is_former"),
+    [("", None, True), ('["other",{"filename":"f"},{"position":5}]\n', None, True), (None, "disabled", False), (None, None, False)],
+)
+def test_a_worker_keeps_the_defaults_of_its_first_start(
+    broker: Kafka, tmp_path: Path, content: str | None, support: str | None, is_former: bool
+) -> None:
+    """Only a sink with today's defaults stores its offsets next to its file."""
+    offsets, topic = tmp_path / "offsets", broker.create_topic(f"defaults-{tmp_path.name}")
+    if content is not None:
+        offsets.write_text(content)
+    settings = {"offset.storage.file.filename": str(offsets)} | ({"exactly.once.source.support": support} if support else {})
+    for start in ("first", "second"):
+        output = tmp_path / start / "out.txt"
+        output.parent.mkdir()
+        topic.send(start.encode())
+        with WorkerServer(broker.bootstrap, settings, is_alone=True) as worker:
+            config = {"connector.class": "FileStreamSink", "file": str(output), "topics": topic.name, "value.converter": "StringConverter"}
+            assert worker(f"PUT /connectors/{topic.name}/config", config)[0] == 201
+            wait_until(partial(has_line, output, start), "the line")
+        assert offsets.stat().st_size
+        assert (output.parent / ".odradek").exists() != is_former
+
+
+def has_line(path: Path, line: str) -> bool:
+    return path.exists() and line in path.read_text()
+
+
 def test_a_source_writes_no_more_after_a_restore_under_its_running_worker(tmp_path: Path) -> None:
     lines = tmp_path / "lines.txt"
     lines.write_text("a\n")

@@ -53,7 +53,7 @@ from odradek.connect.routes.usage import UsageRoutes
 from odradek.connect.store.cluster_mode import exactly_once_support
 from odradek.connect.store.fork_guard import is_fork, stop_copied_connectors
 from odradek.connect.store.memory_store import MemoryStore
-from odradek.connect.store.offsets_file import TOPIC_PREFIX, offsets_topic, save_topic
+from odradek.connect.store.offsets_file import TOPIC_PREFIX, defaults_revision, offsets_topic, save_topic
 from odradek.connect.store.state import Kind, State, Store
 from odradek.connect.store.topic_store import TopicStore
 from odradek.connect.worker import metrics, signing
@@ -350,6 +350,7 @@ async def _standalone_store(
     """Also returns the settings for that store. An offsets topic gives its name to the transactional ids too."""
     file = None if settings.offset_storage_file_filename is None else Path(settings.offset_storage_file_filename)
     topic = offsets_topic(file, settings)
+    state.configs.new_defaults_revision = defaults_revision(file)
     if file is None or topic is None:
         async with Admin(settings=client.admin()) as admin:
             cluster_id = (await admin.describe_cluster()).cluster_id

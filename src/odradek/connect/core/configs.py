@@ -164,6 +164,8 @@ class Configs:
     # The offset of each connector's latest configuration.
     revisions: dict[str, int] = field(default_factory=dict, compare=False)
     defaults_revisions: dict[str, int] = field(default_factory=dict)
+    # A standalone worker creates its connectors at each start, so they get the revision of its first start.
+    new_defaults_revision: int = DEFAULTS_REVISION
     targets: dict[str, TargetState] = field(default_factory=dict)
     tasks: dict[TaskId, Config] = field(default_factory=dict)
     task_counts: dict[str, int] = field(default_factory=dict)
@@ -194,8 +196,8 @@ class Configs:
         return self.targets.get(connector, TargetState.STARTED)
 
     def defaults_revision(self, connector: str) -> int:
-        """A connector that does not exist yet gets today's defaults."""
-        return self.defaults_revisions.get(connector, DEFAULTS_REVISION)
+        """The connector need not exist yet."""
+        return self.defaults_revisions.get(connector, self.new_defaults_revision)
 
     def tasks_of(self, connector: str) -> list[TaskId]:
         """The runnable tasks. A connector with inconsistent task configurations has none."""

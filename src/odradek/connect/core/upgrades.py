@@ -3,7 +3,7 @@
 A connector's record in the config topic has the revision of the defaults with which it was created, and an update keeps that revision. It
 is 0 in data format 8 and in the records of Java workers, and 1 in data formats 9 and 10. The former defaults are added whenever a
 configuration is read. They are never stored or returned, so `apply` finds no difference, and an exported configuration creates a connector
-with today's defaults.
+with today's defaults. A standalone worker has one revision for all connectors, in its offsets file.
 """
 
 from __future__ import annotations

@@ -39,7 +39,7 @@ class MemoryStore:
             self._next_offset += 1
         if kind is Kind.OFFSET and self._offsets_file is not None:
             try:
-                save_offsets(self._offsets_file, self.state.offsets)
+                save_offsets(self._offsets_file, self.state.offsets, self.state.configs.new_defaults_revision)
             except OSError as error:
                 raise StoreFailed(f"{self._offsets_file} cannot be written: {error.strerror}") from error
 
