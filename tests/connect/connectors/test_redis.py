@@ -171,3 +171,56 @@ def test_keys_come_as_they_are_and_when_they_change(server: RedisServer, redis: 
         return told
 
     assert asyncio.run(run()) == [{"k:s": "1", "k:h": {"a": "1"}, "k:z": {"m": 1.5, "n": 1.5}}, {"k:l": ["x", "y"]}, {"k:s": None}]
+
+
+@pytest.mark.parametrize("mode", ["LIVE", "LIVEONLY"])
+@pytest.mark.parametrize("command", ["FLUSHDB", "FLUSHALL", "SWAPDB 0 1"])
+def test_keys_that_are_removed_without_a_notification_are_deleted(
+    server: RedisServer, redis: Any, monkeypatch: pytest.MonkeyPatch, mode: str, command: str
+) -> None:
+    monkeypatch.setattr("odradek.connect.connectors.redis.keys_source._FLUSH_CHECK_S", 0, raising=False)
+    monkeypatch.setattr("odradek.connect.connectors.redis.keys_source._WAIT_S", 0.01)
+    config = {"redis.uri": server.url, "mode": mode}
+    topic: list[Any] = []
+
+    async def read_published(name: str, on_value: Any) -> None:
+        for value in topic:
+            on_value(value)
+
+    async def poll_until(source: RedisKeysSource, expected: dict[str, str | None]) -> None:
+        async with asyncio.timeout(20):
+            while {value["key"]: value["string"] for value in topic} != expected:
+                topic.extend(one.value for one in await source.poll())
+
+    async def run() -> None:
+        source = RedisKeysSource(settings_from(RedisKeysSource.settings_class, config), SourceRun(config))
+        source.read_published = read_published
+        await source.open()
+        try:
+            await source.poll()
+            redis.mset({"gone": "1", "back": "1"})
+            await poll_until(source, {"gone": "1", "back": "1"})
+            redis.execute_command(command)
+            redis.set("back", "2")
+            await poll_until(source, {"gone": None, "back": "2"})
+        finally:
+            await source.close()
+
+    asyncio.run(run())
+
+
+def test_a_restricted_user_gets_keys_and_a_warning_of_missed_flushes(server: RedisServer, redis: Any) -> None:
+    redis.execute_command("ACL SETUSER reader on >secret ~* &* +@all -@dangerous")
+    redis.set("a", "1")
+    config = {"redis.uri": server.url, "redis.username": "reader", "redis.password": "secret"}
+
+    async def run() -> None:
+        source = RedisKeysSource(settings_from(RedisKeysSource.settings_class, config), SourceRun(config))
+        await source.open()
+        try:
+            assert [one.key for one in await source.poll()] == ["a"]
+            assert "+info" in (source.notice or "")
+        finally:
+            await source.close()
+
+    asyncio.run(run())

@@ -2,7 +2,8 @@
 
 A keyspace notification only names the key, and the task then reads the current value, so rapid changes are coalesced. Redis notifies only
 connected subscribers, so after a disconnect the task compares all keys with its topic, unless `mode=LIVEONLY`. It publishes the keys that
-differ, and deletes those that are gone.
+differ, and deletes those that are gone. It also compares them after a FLUSHDB, FLUSHALL or SWAPDB. Those send no notification, so it
+watches their counts in INFO.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ import json
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from hashlib import blake2b
 from typing import Any, ClassVar, Final, final
 
@@ -37,6 +39,8 @@ _WAIT_S: Final = 0.5
 _DELETED: Final = "none"
 _NO_SUCH_KEY: Final = -2
 _EVENTS: Final = "notify-keyspace-events"
+_FLUSH_STATISTICS: Final = ("cmdstat_flushdb", "cmdstat_flushall", "cmdstat_swapdb")
+_FLUSH_CHECK_S: Final = 1.0
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -72,11 +76,16 @@ class RedisKeysSource(SourceConnector[RedisKeysSettings]):
         self._scan: AsyncIterator[bytes] | None = None
         # A digest of the topic's last value of each existing key that the scan has not reached yet.
         self._unseen: dict[str, bytes] = {}
+        # The server's counts of the commands that send no notification, from before the last comparison.
+        self._flush_counts: list[int] | None = None
+        self._flush_check_due_s = 0.0
+        self._comparison_problem = self._flush_problem = ""
+        self._is_live_only = self.settings.mode.upper() != "LIVE"
         self._client = redis_client(self.settings, self.context.config)
         try:
             flags = (await self._client.config_get(_EVENTS)).get(_EVENTS, "KA")
         except Exception as error:  # a redis library error; managed servers often disable CONFIG
-            if "unknown command" not in str(error).lower() and "noperm" not in str(error).lower():
+            if not _is_forbidden(error):
                 raise failure_of(error) from error
             flags = "KA"
         if "K" not in flags:
@@ -91,9 +100,17 @@ class RedisKeysSource(SourceConnector[RedisKeysSettings]):
 
     async def poll(self) -> Sequence[ConnectRecord]:
         """Return changed keys, and fill the batch from the scan of existing keys."""
-        if self._listener is None and self.settings.mode.upper() == "LIVE":
+        is_comparing = self._scan is not None or bool(self._unseen)
+        flush_counts = self._flush_counts if is_comparing else await self._latest_flush_counts()
+        was_flushed = self._flush_counts not in (None, flush_counts)
+        starts_comparison = was_flushed or (self._listener is None and not self._is_live_only)
+        if starts_comparison:
             await self._load_published()
+        self._flush_counts = flush_counts
+        self.notice = self._comparison_problem or self._flush_problem or None
         try:
+            if starts_comparison:
+                self._scan = self._keys_to_compare()
             if self._listener is None:
                 await self._listen()
             if self._scan is None and self._unseen:
@@ -111,26 +128,48 @@ class RedisKeysSource(SourceConnector[RedisKeysSettings]):
             if self._listener is not None:
                 await self._listener.aclose()
             self._listener = None
+            if self._is_live_only and (is_comparing or starts_comparison):
+                # No counts equal these, so the next poll repeats the interrupted comparison.
+                self._scan, self._unseen, self._flush_counts, self._flush_check_due_s = None, {}, [], 0.0
             raise failure_of(error) from error
+
+    async def _latest_flush_counts(self) -> list[int] | None:
+        """The counts include the server's other databases. Raises RetriableError and ConnectError."""
+        if self._flush_problem or time.monotonic() < self._flush_check_due_s:
+            return self._flush_counts
+        try:
+            statistics = await self._client.info("commandstats")
+        except Exception as error:  # a redis library error
+            if not _is_forbidden(error):
+                raise failure_of(error) from error
+            self._flush_problem = (
+                "The keys that a FLUSHDB deletes stay in the topic until the task restarts, because its user may not run INFO. "
+                "Grant +info with ACL SETUSER, and restart the task"
+            )
+            return self._flush_counts
+        self._flush_check_due_s = time.monotonic() + _FLUSH_CHECK_S
+        return [statistics.get(name, {}).get("calls", 0) for name in _FLUSH_STATISTICS]
+
+    async def _keys_to_compare(self) -> AsyncIterator[bytes]:
+        """The scan starts after the subscription, so that no change is missed in between."""
+        async for key in self._client.scan_iter(match=self.settings.redis_keys_pattern, count=self.settings.batch_size):
+            if not self._is_live_only or text_of(key) in self._unseen:
+                yield key
 
     async def _load_published(self) -> None:
         """Raises RetriableError."""
         if self.read_published is None:
             return
-        self._unseen, self.notice = {}, None
+        # An interrupted read must leave no keys in `_unseen`, where they would count as deleted.
+        digests: dict[str, bytes] = {}
+        self._unseen, self._comparison_problem = {}, ""
         try:
-            await self.read_published(self.settings.topic, self._on_published)
+            await self.read_published(self.settings.topic, partial(_on_published, digests))
+            self._unseen = digests
         except ConnectError as error:
-            self._unseen = {}
-            self.notice = f"A key that is deleted while the task is not connected stays in the topic, because {error}"
-
-    def _on_published(self, value: object) -> None:
-        if not (isinstance(value, dict) and isinstance(value.get("key"), str) and "type" in value):
-            raise ConnectError("the topic has other values than those of keys")
-        if value["type"] == _DELETED:
-            self._unseen.pop(value["key"], None)
-        else:
-            self._unseen[value["key"]] = _digest(value)
+            self._comparison_problem = (
+                f"A key that is deleted while the task is not connected, or by FLUSHDB, stays in the topic, because {error}"
+            )
 
     def _is_published(self, record: ConnectRecord) -> bool:
         published = self._unseen.pop(record.key, None)
@@ -142,13 +181,10 @@ class RedisKeysSource(SourceConnector[RedisKeysSettings]):
         return [self._record_of(self._unseen.popitem()[0], {"type": _DELETED, "ttl": _NO_SUCH_KEY}) for _ in range(count)]
 
     async def _listen(self) -> None:
-        """Subscribe before scanning, so that no change is missed in between."""
         database = self._client.connection_pool.connection_kwargs.get("db") or 0
         listener = self._client.pubsub(ignore_subscribe_messages=True)
         await listener.psubscribe(f"__keyspace@{database}__:{self.settings.redis_keys_pattern}")
         self._listener = listener
-        if self.settings.mode.upper() == "LIVE":
-            self._scan = self._client.scan_iter(match=self.settings.redis_keys_pattern, count=self.settings.batch_size)
 
     async def _changed(self, wait_s: float) -> dict[bytes, None]:
         keys: dict[bytes, None] = {}
@@ -197,6 +233,22 @@ class RedisKeysSource(SourceConnector[RedisKeysSettings]):
             case "ReJSON-RL":
                 return {"json": text_of(await client.execute_command("JSON.GET", key))}
         return {}
+
+
+def _on_published(digests: dict[str, bytes], value: object) -> None:
+    if not (isinstance(value, dict) and isinstance(value.get("key"), str) and "type" in value):
+        raise ConnectError("the topic has other values than those of keys")
+    if value["type"] == _DELETED:
+        digests.pop(value["key"], None)
+    else:
+        digests[value["key"]] = _digest(value)
+
+
+def _is_forbidden(error: Exception) -> bool:
+    """Whether the command is disabled, or denied to this user."""
+    from redis.exceptions import NoPermissionError
+
+    return isinstance(error, NoPermissionError) or "unknown command" in str(error).lower()
 
 
 def _digest(value: object) -> bytes:
