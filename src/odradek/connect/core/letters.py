@@ -6,11 +6,13 @@ before it is retried, so that after a crash an operator can decide whether it wa
 
 from __future__ import annotations
 
+import re
 from bisect import bisect_right
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, final
 
+from odradek.base.identifiers import ZERO_UUID, Uuid
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.dead_letters.core.letter import NO_REASON, error_kind
 from odradek.client.dead_letters.core.offset_set import OffsetSet
@@ -22,6 +24,8 @@ SETTLED: Final = "settled"
 BEING_TRIED: Final = "being tried"
 # A state with more ranges is stored as a bitmap, so that it fits into a record.
 RANGES_MAX: Final = 10_000
+# The end of the header `record.id`.
+_TOPIC_ID: Final = re.compile(r"-([0-9a-f]{32})\Z")
 
 
 @final
@@ -41,6 +45,8 @@ class Letter:
     origin_offset: int | None
     stage: str | None
     reason: str
+    # Unknown in the records of Java workers, and in those from before release 0.8.
+    origin_topic_id: Uuid = ZERO_UUID
 
     @property
     def id(self) -> str:
@@ -62,6 +68,7 @@ def letter_of(record: ConsumerRecord, topics: Sequence[str]) -> Letter:
     topic = said.get("topic") or (topics[0] if len(topics) == 1 else None)
     place, origin_offset = said.get("partition", ""), said.get("offset", "")
     kind = said.get("exception.class.name", "").rpartition(".")[2]
+    topic_id = _TOPIC_ID.search(said.get("record.id", ""))
     return Letter(
         partition=record.partition,
         offset=record.offset,
@@ -75,6 +82,7 @@ def letter_of(record: ConsumerRecord, topics: Sequence[str]) -> Letter:
         origin_offset=int(origin_offset) if origin_offset.isdecimal() else None,
         stage=said.get("stage"),
         reason=f"{kind}: {said.get('exception.message', '')}" if kind else NO_REASON,
+        origin_topic_id=Uuid(bytes.fromhex(topic_id[1])) if topic_id else ZERO_UUID,
     )
 
 

@@ -47,7 +47,8 @@ class DeadLetters:
         partition, letter_id = TopicPartition(record.topic, record.partition), self._uncommitted.id_of(record)
         if not self._topic or self._uncommitted.is_written(partition, letter_id):
             return
-        headers = [*record.headers, letter_id.header, *(failure.headers(self._redact) if self._has_context else ())]
+        id_header = letter_id.header(self._uncommitted.topic_id(partition))
+        headers = [*record.headers, id_header, *(failure.headers(self._redact) if self._has_context else ())]
         try:
             if self._producer is None:
                 await self._create_topic()

@@ -14,6 +14,7 @@ from odradek.base.identifiers import ZERO_UUID, Uuid
 from odradek.client import Admin, ClientError, OffsetAndMetadata, TopicPartition
 from odradek.connect.core.offset_entries import entries, partition_of
 from odradek.connect.core.sink_positions import SinkPosition, position_key, stored_positions
+from odradek.connect.core.source_offsets import Fields
 from odradek.connect.plugin.errors import RetriableError
 from odradek.connect.store.errors import StoreFailed
 from odradek.connect.tasks.host import Host, TaskPlan
@@ -23,6 +24,15 @@ log = logging.getLogger("odradek.connect")
 _STORE_S_MAX: Final = 5.0
 # The entry that lists the ids which a topic has had. A reset keeps it, because the target keeps the former topics' records.
 _TOPIC_IDS: Final = "topic_ids"
+
+
+def read_topic_ids(offsets: Collection[tuple[Fields, Fields]]) -> dict[str, list[str]]:
+    """The ids of the topics of each name that a connector has read, oldest first."""
+    ids = {topic: entry["ids"].split() for topic, entry in entries(offsets, _TOPIC_IDS).items()}
+    for partition, copy in stored_positions(offsets).items():
+        if copy.topic_id not in (ZERO_UUID.hex(), *ids.get(partition.topic, ())):
+            ids.setdefault(partition.topic, []).append(copy.topic_id)
+    return ids
 
 
 @final

@@ -179,6 +179,8 @@ class SinkTask:
             self._sets_fetch_wait = not {"fetch.max.wait.ms", "fetch.min.bytes"} & settings.keys()
             self._consumer = consumer = Consumer(settings=settings)
             self._history = consumer.track_history()
+            if self._letters is not None:
+                self._letters.topic_id = self.topic_id
             if positions is not None:
                 group = settings["group.id"]
                 self._resumption = SinkResumption(self._plan, group, positions, consumer, self._history, self._commit_offsets)

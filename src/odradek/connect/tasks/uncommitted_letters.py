@@ -10,12 +10,12 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
-from collections.abc import AsyncIterator, Collection, Mapping
+from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from contextlib import asynccontextmanager
 from hashlib import blake2b
 from typing import Final, NamedTuple, final
 
-from odradek.base.identifiers import LATEST_TIMESTAMP, TopicPartition
+from odradek.base.identifiers import LATEST_TIMESTAMP, ZERO_UUID, TopicPartition, Uuid
 from odradek.client import Admin, ClientError, ConsumerRecord
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.processing.core.dead_letter import HEADER_PREFIX
@@ -40,9 +40,9 @@ class LetterId(NamedTuple):
     offset: int
     content: str
 
-    @property
-    def header(self) -> tuple[str, bytes]:
-        return ID_HEADER, "-".join(map(str, self)).encode()
+    def header(self, topic_id: Uuid) -> tuple[str, bytes]:
+        """It ends with the id of the original's topic, which only a retry reads."""
+        return ID_HEADER, "-".join(map(str, (*self, topic_id.hex()))).encode()
 
 
 @final
@@ -50,6 +50,8 @@ class UncommittedLetters:
     def __init__(self, connector: str, topic: str, client: ClientSettings, host: Host) -> None:
         """`topic` is the DLQ, or empty without one."""
         self._connector, self._topic, self._client, self._host = connector, topic, client, host
+        # The task sets it when it has a consumer.
+        self.topic_id: Callable[[TopicPartition], Uuid] = lambda _: ZERO_UUID
         # Only the partitions that have an entry.
         self._written: dict[TopicPartition, set[LetterId]] = {}
 
@@ -98,7 +100,7 @@ class UncommittedLetters:
             while any(consumer.positions().get(partition, 0) < end for partition, end in ends.items()):
                 for record in await consumer.get_many(timeout_s=_POLL_S):
                     parts = (dict(record.headers).get(ID_HEADER) or b"").decode("ascii", "replace").split("-")
-                    if len(parts) == len(LetterId._fields) and parts[0] == origin and parts[1].isdecimal():
+                    if len(parts) >= len(LetterId._fields) and parts[0] == origin and parts[1].isdecimal():
                         found.add(LetterId(origin, int(parts[1]), parts[2]))
         return found
 

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple, final
 
 from odradek.base.errors import SettingError
-from odradek.base.identifiers import TopicPartition
+from odradek.base.identifiers import ZERO_UUID, TopicPartition, Uuid
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.connect.core.configs import Config
 from odradek.connect.core.isolation import calls_in_process
@@ -38,16 +38,21 @@ class Outcome(NamedTuple):
     unclear: Collection[str] = ()
 
 
-async def retried(connector: type[SinkConnector[Any]], config: Config, worker: Config, letters: Sequence[Letter]) -> Outcome:
-    call = partial(_retried_in_thread, connector, config, worker, letters)
+async def retried(
+    connector: type[SinkConnector[Any]], config: Config, worker: Config, letters: Sequence[Letter], topic_ids: Mapping[str, list[str]]
+) -> Outcome:
+    """`topic_ids` is the result of `read_topic_ids`."""
+    call = partial(_retried_in_thread, connector, config, worker, letters, topic_ids)
     try:
         return await (call_in_process(call, TRIAL_S + RETRY_S_MAX) if calls_in_process(connector, config, worker) else call())
     except ConnectError as error:
         return Outcome({}, error=str(error), unclear={one.id for one in letters})
 
 
-async def _retried_in_thread(connector: type[SinkConnector[Any]], config: Config, worker: Config, letters: Sequence[Letter]) -> Outcome:
-    trial = LetterTrial(config, letters)
+async def _retried_in_thread(
+    connector: type[SinkConnector[Any]], config: Config, worker: Config, letters: Sequence[Letter], topic_ids: Mapping[str, list[str]]
+) -> Outcome:
+    trial = LetterTrial(config, letters, topic_ids)
     try:
         await isolated(lambda: trial.run(connector, intake_of(config, worker)), TRIAL_S, trial.connector)
     except Exception as error:  # any connector error
@@ -59,7 +64,7 @@ async def _retried_in_thread(connector: type[SinkConnector[Any]], config: Config
 class LetterTrial:
     """`failed` holds the records that failed again, and `untried` those for which there was no time."""
 
-    def __init__(self, config: Config, letters: Sequence[Letter]) -> None:
+    def __init__(self, config: Config, letters: Sequence[Letter], topic_ids: Mapping[str, list[str]]) -> None:
         self.connector = config["name"]
         self.task = 0
         self.config = config
@@ -69,6 +74,8 @@ class LetterTrial:
         # The records that the connector has accepted.
         self._given: set[str] = set()
         self._current = ""
+        self._current_topic_id = ZERO_UUID
+        self._topic_ids = topic_ids
         self._is_given_up = False
 
     @property
@@ -84,6 +91,15 @@ class LetterTrial:
     async def report(self, record: ConnectRecord, error: Exception) -> None:
         """Mark the current record as failed, so that it stays in the DLQ."""
         self.failed[self._current] = error
+
+    def topic_id(self, partition: TopicPartition) -> Uuid:
+        """The id of the topic from which the current record was read; ZERO_UUID if it is unknown."""
+        return self._current_topic_id
+
+    async def recreation_count(self, topic: str, topic_id: Uuid) -> int:
+        """How many topics of this name the connector has read before the one with this id. An unknown one counts as the oldest."""
+        ids = self._topic_ids.get(topic, [])
+        return ids.index(topic_id.hex()) if topic_id.hex() in ids else 0
 
     def rewind(self, offsets: Mapping[TopicPartition, int]) -> None:
         """Does nothing, because a DLQ retry has no position to rewind."""
@@ -120,6 +136,7 @@ class LetterTrial:
             raise SettingError("the DLQ record has no header with its original topic, and the connector reads several topics")
         partition, offset = (UNKNOWN_POSITION if one is None else one for one in (letter.origin_partition, letter.origin_offset))
         original = ConsumerRecord(letter.origin_topic, partition, offset, letter.timestamp_ms, letter.key, letter.value, letter.headers)
+        self._current_topic_id = letter.origin_topic_id
         record = intake.read(original)
         # A record that a transformation now drops counts as resolved.
         ready = [] if record is None else [record]

@@ -31,6 +31,7 @@ from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.settings import settings_from
 from odradek.connect.store.errors import StoreFailed
 from odradek.connect.store.state import Kind
+from odradek.connect.tasks.position_backup import read_topic_ids
 from odradek.connect.worker.connectors import Connectors
 from odradek.connect.worker.isolated import isolated
 from odradek.connect.worker.letter_trial import retried
@@ -178,7 +179,8 @@ class LetterBox:
             for partition, letters in _by_partition(chosen).items():
                 marks[partition] = marks[partition].tried(letters)
             await self._save(box, marks)
-            trial = await retried(connector, config, self._client.worker, chosen)
+            topic_ids = read_topic_ids(self._connectors.store.state.offsets.of(name))
+            trial = await retried(connector, config, self._client.worker, chosen, topic_ids)
             if trial.error is not None:
                 # The outcome of the records passed to the connector is unknown, so they stay marked for an operator to check.
                 await self._end(box, [one for one in chosen if one.id not in trial.unclear], [])

@@ -20,7 +20,7 @@ _KEY: Final = "odradek"
 
 @runtime_checkable
 class TopicIds(Protocol):
-    """The context of a running task."""
+    """The context of a running task or of a DLQ retry."""
 
     def topic_id(self, partition: TopicPartition) -> Uuid: ...
 
@@ -56,8 +56,12 @@ def generation_of(meta: Mapping[str, Any]) -> int:
     return int(meta.get(_KEY, {}).get("generation", 0))
 
 
+def has_other_topic_id(meta: Mapping[str, Any], topic: str, topic_id: Uuid) -> bool:
+    return bool(meta.get(_KEY, {}).get("topics", {}).get(topic, topic_id.hex()) != topic_id.hex())
+
+
 def with_topic(meta: Mapping[str, Any], topic: str, topic_id: Uuid) -> dict[str, Any]:
     """The `_meta` for records of this topic. Entries of other programs stay."""
     topics = meta.get(_KEY, {}).get("topics", {})
-    is_recreated = topics.get(topic, topic_id.hex()) != topic_id.hex()
+    is_recreated = has_other_topic_id(meta, topic, topic_id)
     return {**meta, _KEY: {"generation": generation_of(meta) + is_recreated, "topics": {**topics, topic: topic_id.hex()}}}

@@ -21,7 +21,14 @@ from odradek.base.errors import OdradekError
 from odradek.base.identifiers import ZERO_UUID, TopicPartition, Uuid
 from odradek.connect.connectors.elasticsearch.bulk import BulkActions, BulkRequests, Rejected
 from odradek.connect.connectors.elasticsearch.documents import Action, Documents
-from odradek.connect.connectors.elasticsearch.generations import Generation, TopicIds, generation_of, mappings_in, with_topic
+from odradek.connect.connectors.elasticsearch.generations import (
+    Generation,
+    TopicIds,
+    generation_of,
+    has_other_topic_id,
+    mappings_in,
+    with_topic,
+)
 from odradek.connect.connectors.elasticsearch.index_watch import IndexWatch
 from odradek.connect.connectors.elasticsearch.mapping import mapping_of, with_kept_encodings
 from odradek.connect.connectors.elasticsearch.settings import IGNORED, UNSUPPORTED, ElasticsearchSettings
@@ -206,6 +213,9 @@ class ElasticsearchSink(SinkConnector[ElasticsearchSettings]):
         meta = max(metas or [{}], key=generation_of)
         if topic_id == ZERO_UUID or (wanted := with_topic(meta, topic, topic_id)) == meta:
             return Generation(max(generation_of(meta), recreation_count))
+        if self.context.is_dlq_retry and has_other_topic_id(meta, topic, topic_id):
+            # The record may be from a former topic, so it must not take the IDs or the versions of the topic in the mapping.
+            return Generation(recreation_count, topic_id)
         if found.status in (HTTPStatus.OK, HTTPStatus.NOT_FOUND):
             await self._create_target(index)
             stored = await self._server.ask("PUT", f"/{index}/_mapping", json.dumps({"_meta": wanted}).encode(), headers=_JSON)
