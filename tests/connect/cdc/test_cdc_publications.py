@@ -202,6 +202,18 @@ def test_an_existing_filtered_publication_gains_only_the_inserts_of_a_table_with
         assert changes(shop, poll, 1) == [("c", {"id": 3})]
 
 
+def test_a_user_who_may_not_create_the_publication_gets_a_remedy_that_works(shop):
+    shop.sql(f"CREATE ROLE {shop.name} LOGIN REPLICATION", f"GRANT ALL ON SCHEMA {shop.name} TO {shop.name}")
+    shop.sql("CREATE TABLE t (id INT PRIMARY KEY)", "INSERT INTO t VALUES (1)", f"ALTER TABLE t OWNER TO {shop.name}")
+    shop.configure(publication_autocreate_mode="all_tables", database_user=shop.name)
+    with pytest.raises(ConnectError, match=r"run GRANT .* and set publication\.autocreate\.mode=filtered") as failure:
+        start(shop)
+    shop.sql(str(failure.value).partition(", run ")[2].partition(" and set ")[0])
+    shop.configure(publication_autocreate_mode="filtered", database_user=shop.name)
+    with shop.running() as poll:
+        assert changes(shop, poll, 1) == [("r", {"id": 1})]
+
+
 def test_the_task_removes_a_table_that_lost_its_key_when_its_user_cannot_create_triggers(shop):
     shop.sql(f"CREATE ROLE {shop.name} LOGIN REPLICATION", f"GRANT CREATE ON DATABASE postgres TO {shop.name}")
     shop.sql(f"GRANT ALL ON SCHEMA {shop.name} TO {shop.name}", "CREATE TABLE t (id INT PRIMARY KEY)")

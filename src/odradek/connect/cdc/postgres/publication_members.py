@@ -28,6 +28,7 @@ START_LOCK_WAIT_MS: Final = 60_000
 STREAMING_LOCK_WAIT_MS: Final = 1_500
 _PARTITIONED_TABLES_VERSION: Final = 13
 _LOCK_NOT_AVAILABLE: Final = "55P03"
+_INSUFFICIENT_PRIVILEGE: Final = "42501"
 # Future partitions inherit a primary key, but no other replica identity.
 _PASSES_ON_KEY: Final = "SELECT 1 FROM pg_index WHERE indrelid = %s AND indisprimary AND indisvalid AND indimmediate"
 _MEMBERS: Final = """
@@ -79,7 +80,12 @@ class Members:
         if self.mode == "filtered" and not (tables or self._settings.table_catalog):
             raise ConnectError("no table matches table.include.list, so a filtered publication cannot be created")
         companion = pair.create_companion(has_all_tables=self.mode == "all_tables", is_via_root=is_via_root)
-        self._execute([*pair.create_main(is_via_root=is_via_root), *companion])
+        try:
+            self._execute([*pair.create_main(is_via_root=is_via_root), *companion])
+        except sqlalchemy.exc.DBAPIError as error:
+            if getattr(error.orig, "sqlstate", None) != _INSUFFICIENT_PRIVILEGE:
+                raise
+            raise ConnectError(f"the publication {pair.main} cannot be created: {reason_of(error)}. {self._creation_remedy()}") from error
         self.publish_generated_columns()
         try:
             self._execute(pair.create_triggers())
@@ -94,6 +100,15 @@ class Members:
             self._execute(pair.drop())
             table, reason = next(iter(self.problems.items()))
             raise ConnectError(f"{table} cannot be published: {reason}. Exclude it, or have its owner create the publication {pair.main}")
+
+    def _creation_remedy(self) -> str:
+        steps = [f"run GRANT CREATE ON DATABASE {quoted(self._settings.database_dbname)} TO {quoted(self._settings.database_user)}"]
+        if self.mode == "all_tables":
+            steps.append("set publication.autocreate.mode=filtered")
+        return (
+            f"If the user owns the tables, {' and '.join(steps)}. Otherwise have their owner run CREATE PUBLICATION "
+            f"{quoted(self._pair.main)} FOR TABLE ..., and list only tables that have a primary key"
+        )
 
     def is_managed(self) -> bool:
         """Whether a connector has created the main publication together with its companion."""
