@@ -9,6 +9,7 @@ from typing import Any
 from odradek.base.units import bytes_text
 from odradek.cli.connect.client import ConnectClient, add_worker_arguments, source_details
 from odradek.cli.output.report import add_output_argument, listing
+from odradek.cli.output.table import TABLE
 from odradek.cli.problems import CommandFailed
 
 COLUMNS = ("task", "state", "worker", "reason")
@@ -29,7 +30,8 @@ def run(options: argparse.Namespace) -> int:
     parts = [("connector", status["connector"]), *((one["id"], one) for one in status["tasks"])]
     is_source = status.get("type") == "source"
     slot = source_details(client, options.connector, "slot") if is_source else {}
-    report = listing(options.output, COLUMNS, [_row(task, one) for task, one in parts], none="", dispensable=("worker",))
+    rows = [_row(task, one) for task, one in parts]
+    report = listing(options.output, COLUMNS, rows, none="", dispensable=("worker",))
     # The table has only the start of a running task's warnings.
     notices = [line for _, part in parts if part["state"] != "FAILED" for line in part.get("trace", "").splitlines()]
     warnings = [*slot.get("warnings", ()), *(notices if slot else ())]
@@ -38,6 +40,11 @@ def run(options: argparse.Namespace) -> int:
     report.notes += [*_slot_lines(slot), *(f"warning: {warning}" for warning in dict.fromkeys(warnings))]
     if options.trace:
         report.lines += [line for _, one in parts if one.get("trace") for line in ("", *one["trace"].rstrip().split("\n"))]
+    elif options.output == TABLE:
+        # The table shortens a long reason, which ends with its remedy.
+        reasons = [str(row["reason"]) for row in rows if row["reason"] and row["reason"] not in warnings]
+        shown = "\n".join(report.lines)
+        report.lines += [line for reason in dict.fromkeys(reasons) if reason not in shown for line in ("", reason)]
     if not status["tasks"] and status["connector"]["state"] == "RUNNING":
         report.notes.append("no tasks yet: they are being assigned, or the connector has nothing to do")
     failed = [one for _, one in parts if one["state"] == "FAILED"]
