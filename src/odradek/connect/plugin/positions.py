@@ -171,8 +171,10 @@ class TargetPositions:
     def lost(self, finding: str) -> PositionLost:
         """The error for a target that has lost records."""
         return PositionLost(
-            f"{finding}. Stop the connector. To write the topics again, run `odradek connect offsets {self.connector} --reset`. To "
-            f"continue with the next record, run `odradek group reset-offsets {self.group} --all-topics --to-current`. Then resume it"
+            f"{finding}. Stop the connector. To write the topics again, run `odradek connect offsets {self.connector} --reset`. A "
+            "target that appends, such as a file, a stream or a table without a key, would get its remaining records twice, so remove "
+            f"those first. To continue with the next record, run `odradek group reset-offsets {self.group} --all-topics --to-current`. "
+            "Then resume it"
         )
 
     def forget(self, partition: TopicPartition) -> None:
