@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from odradek.cli.main import main
 from odradek.client.blocking import Consumer
 from odradek.testing import Kafka
 from tests.connect.killed_worker import COMMITTED
@@ -117,12 +118,16 @@ def test_a_source_writes_no_more_after_a_restore_under_its_running_worker(tmp_pa
     with Kafka() as kafka:
         topic = kafka.create_topic("lines")
         command = [sys.executable, "-m", "odradek", "connect", "run", "-b", kafka.bootstrap, "--port", "0", "in.json"]
-        with subprocess.Popen(command, cwd=tmp_path, stderr=subprocess.PIPE, text=True) as worker:
+        with subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as worker:
             try:
+                assert worker.stdout is not None
+                url = next(word for word in worker.stdout.readline().split() if word.startswith("http://"))
                 eventually(lambda: len(topic.records()), 1)
                 backup = back_up(kafka)
                 lines.write_text("a\nb\n")
                 eventually(lambda: len(topic.records()), 2)
+                # This makes the worker read the new offset. Otherwise only its source's next write would find the restore.
+                assert main(["connect", "offsets", "in", "--url", url]) == 0
                 copy_back(kafka, backup)
                 assert "Start the worker again" in worker.communicate(timeout=90)[1]
             finally:
