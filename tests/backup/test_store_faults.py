@@ -272,6 +272,35 @@ def test_status_warns_until_the_lost_points_have_left_the_window(monkeypatch, lo
     site.run(scenario)
 
 
+@pytest.mark.parametrize("loss", ["a point", "a point of an earlier service", "a data object"])
+def test_single_lost_object_after_the_base_is_noticed(loss):
+    site = Site()
+
+    async def scenario():
+        await site.start()
+        async with site.backing_up(interval_ms=8_000):
+            await site.next_point()
+            await site.next_point()
+        earlier = set(site.bucket.content)
+        async with site.backing_up(interval_ms=8_000):
+            await site.next_point()
+            await write(site.east, *large("a", 100))
+            await site.next_point()
+            await site.next_point()
+            names = earlier if "earlier" in loss else site.bucket.content.keys() - earlier
+            del site.bucket.content[min(name for name in names if name.endswith(DATA if "data" in loss else "point"))]
+            with pytest.raises(DamagedObject):
+                site.values()
+
+            await asyncio.sleep(90)
+            problem = await present_problem(site)
+            assert problem is not None
+            assert problem.title == "The backup to s3://backups/east has lost points"
+            assert site.values() == large("a", 100)
+
+    site.run(scenario)
+
+
 def test_service_starts_although_its_last_entry_is_archived():
     site = Site()
     site.bucket = ArchivingBucket()

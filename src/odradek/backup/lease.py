@@ -35,6 +35,7 @@ class Lease:
         self._numbers = count(1)
         self._renewed_s = 0.0
         self._has_found_damage = False
+        self._is_head_discarded = False
         self.head = ""
         self.other_histories_count = 0
         # The times of the last complete point, and of the last incomplete one after it.
@@ -50,7 +51,9 @@ class Lease:
         renewal = {"writer": self.writer, "number": next(self._numbers), "is_released": is_released}
         renewal |= {"problem": trouble.text, "problem_kind": trouble.kind, "problem_command": trouble.command}
         renewal |= {"point_ms": self.point_ms, "incomplete_point_ms": self.incomplete_point_ms, "has_found_damage": self._has_found_damage}
-        if self.ends is not None:
+        if self._is_head_discarded:
+            renewal |= {"head": "", "ends": {}, "other_histories_count": self.other_histories_count}
+        elif self.ends is not None:
             renewal |= {"head": self.head, "ends": self.ends, "other_histories_count": self.other_histories_count}
         try:
             await self._source.command(standby.RENEW_BACKUP, renewal)
@@ -71,6 +74,10 @@ class Lease:
         self._has_found_damage = True
         await self.renew_until_stored()
         self._has_found_damage = False
+
+    def discard_head(self) -> None:
+        """From the next renewal on, the next writer has no entry to continue from, and so copies everything again."""
+        self._is_head_discarded = True
 
     async def report_incomplete_point(self, time_ms: int) -> None:
         """Call it before the point is stored, because a default restore fails from then on. Raises LeaseLost."""

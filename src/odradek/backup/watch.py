@@ -2,7 +2,7 @@
 
 Most lifecycle rules select objects by their age, so the watch reads one byte of the oldest ones. Others select by size, or by the last
 access, which that very read renews. So it also reads a random object of the base. If the base needs an archived object, the writer builds
-one that reuses nothing, so the next points can be restored again.
+one that reuses nothing, so the next points can be restored again. Each listing is also checked for the objects that the next points need.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import random
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from enum import Enum, auto
 from functools import partial
 from itertools import count
@@ -23,7 +23,7 @@ from odradek.backup.names import ObjectName
 from odradek.backup.reader import MISSING, HistoryReader
 from odradek.backup.store import Store
 from odradek.backup.trouble import NO_TROUBLE, Trouble
-from odradek.buckets.bucket import Bucket
+from odradek.buckets.bucket import Bucket, StoredObject
 from odradek.protocol.standby import BACKUP_ARCHIVED, BACKUP_SHARED
 from odradek.storage.tiered.store import NotInStore, ObjectArchived
 
@@ -74,6 +74,8 @@ class BucketWatch:
         # The first of those, and the first object of the history, that a lifecycle rule would archive.
         self._oldest_in_use = ""
         self._oldest = ""
+        # The entries after the base and their data objects, each with the entry's sequence.
+        self._after_base: dict[str, int] = {}
         self._archived = ""
         self._has_large_object = False
         self._last_sequences = {name: found.last_sequence for name, found in histories.items()}
@@ -104,8 +106,14 @@ class BucketWatch:
             return Trouble(text, BACKUP_SHARED)
         return NO_TROUBLE
 
-    def use_base(self, name: str, extents: Iterable[Extent]) -> None:
-        self._base, self._bytes_in_use = name, Counter()
+    def use_entry(self, entry: ObjectName, extents: Iterable[Extent] = ()) -> None:
+        """Call it once the entry is stored."""
+        data_names = [f"{self._history}/{extent.name}" for extent in extents if extent.name and extent.size]
+        self._after_base |= dict.fromkeys([str(entry), *data_names], entry.sequence)
+
+    def use_base(self, base: ObjectName, extents: Iterable[Extent]) -> None:
+        self._base, self._bytes_in_use = str(base), Counter()
+        self._after_base = {name: sequence for name, sequence in self._after_base.items() if sequence > base.sequence}
         for extent in extents:
             if extent.size:
                 self._bytes_in_use[f"{self._history}/{extent.name}"] += extent.size
@@ -188,17 +196,30 @@ class BucketWatch:
             probed = await _probe(store, self._oldest)
         self._archived = self._oldest if probed is _Probed.ARCHIVED else ""
 
-    async def watch_other_clusters(self) -> None:
-        """Run until cancelled."""
+    async def watch_listings(self) -> None:
+        """Notices other clusters and single deleted objects. Run until cancelled. Raises LeaseLost."""
         await asyncio.sleep(SECOND_LISTING_S if self._other_histories else self._listing_interval_s)
         while True:
-            histories = await self._store.call(lambda: histories_in(self._store.bucket.objects()))
+            unlisted = {*self._after_base, *self._bytes_in_use}
+            histories = await self._store.call(partial(_list_and_discard, self._store.bucket, unlisted))
+            await self._check_unlisted(unlisted)
             self._note_listing(histories)
             recent_ms = _last_time_ms(histories.get(self._history, History(self._history))) - RECENT_MS
             grown = [name for name in sorted(self._other_histories) if self._has_grown(histories.get(name))]
             self._running_histories = [name for name in grown if _last_time_ms(histories[name]) >= recent_ms]
             self._last_sequences = {name: history.last_sequence for name, history in histories.items()}
             await asyncio.sleep(self._listing_interval_s)
+
+    async def _check_unlisted(self, names: Iterable[str]) -> None:
+        """A listing may omit a new object, so a read decides. Raises LeaseLost."""
+        for name in sorted(names):
+            is_missing = await _probe(self._store, name) is _Probed.MISSING
+            # A new base may have replaced it since the listing began.
+            if is_missing and (name in self._after_base or name in self._bytes_in_use):
+                # A new writer does not read every entry, so it would not notice that a data object is gone.
+                self._lease.discard_head()
+                await self._lease.report_damage()
+                raise LeaseLost(f"the object {name} {MISSING}")
 
     def _has_grown(self, history: History | None) -> bool:
         return history is not None and history.last_sequence > self._last_sequences.get(history.name, -1)
@@ -207,6 +228,17 @@ class BucketWatch:
     def _listing_interval_s(self) -> float:
         interval_s = max(LISTING_INTERVAL_S_MIN, self._objects_count * LISTING_INTERVAL_S_PER_OBJECT)
         return min(interval_s, SHARED_LISTING_INTERVAL_S_MAX) if self._running_histories else interval_s
+
+
+def _list_and_discard(bucket: Bucket, names: set[str]) -> dict[str, History]:
+    """List the bucket, and remove its objects from `names`. The call blocks."""
+
+    def listed() -> Iterator[StoredObject]:
+        for found in bucket.objects():
+            names.discard(found.name)
+            yield found
+
+    return histories_in(listed())
 
 
 def _last_time_ms(history: History) -> int:

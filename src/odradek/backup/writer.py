@@ -145,7 +145,7 @@ class Writer:
         await self._start()
         self._tasks.create_task(self._expirer.run(), name="backup expiry")
         self._tasks.create_task(self._watch.watch_objects(), name="backup object check")
-        self._tasks.create_task(self._watch.watch_other_clusters(), name="backup listing")
+        self._tasks.create_task(self._watch.watch_listings(), name="backup listing")
         loop, failures_count = asyncio.get_running_loop(), 0
         while True:
             await self._finish_base()
@@ -205,7 +205,9 @@ class Writer:
         else:
             self._taken, self._positions = taken._replace(topics=head.topics), head.positions
             self._chain.resume(reader.listed(head.entry.base), head.entry)
-            self._watch.use_base(head.entry.base, base_extents)
+            self._watch.use_base(self._chain.base, base_extents)
+            for name in reader.entries_of(head.entry):
+                self._watch.use_entry(name)
             await self._watch.check_sample(self._store)
             self._expirer.request(self._chain.base)
 
@@ -324,6 +326,7 @@ class Writer:
         if name.is_incomplete and self.lease.incomplete_point_ms is None:
             await self.lease.report_incomplete_point(name.time_ms)
         await self._store.put(str(name), [encode_header(str(name), entry), *inline])
+        self._watch.use_entry(name, entry.extents)
         self.lease.head = str(name)
         self.lease.ends = compacted_ends(taken.topics, self._positions) if self._building is None else {}
         if name.is_incomplete:
@@ -385,7 +388,7 @@ class Writer:
         await self._store.put(name, [encode_header(name, Base(extents=extents))])
         # The new base would hide that the earlier ones are gone.
         await self._watch.check_base(self._store)
-        self._watch.use_base(name, extents)
+        self._watch.use_base(self._chain.base, extents)
         self._expirer.request(self._chain.base)
 
 
