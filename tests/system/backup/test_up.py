@@ -323,3 +323,7 @@ def test_default_client_quota_does_not_starve_the_backup(tmp_path):
         assert run_line(f"odradek produce orders -b {east.bootstrap}", (b"x" * 10_000 + b"\n") * 200).code == 0
 
         wait_for_later_point()
+        # A throttled fetch still gets its records, and only the next one waits.
+        for _ in range(2):
+            verified = run_line(f"odradek backup verify bucket --compare -b {east.bootstrap}")
+            assert verified.code == 0, verified

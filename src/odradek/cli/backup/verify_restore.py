@@ -28,14 +28,16 @@ from odradek.base.name_lists import counted
 from odradek.base.units import duration_text
 from odradek.buckets.bucket import Bucket
 from odradek.cli.backup.restore_report import Progress, check_space
-from odradek.cli.common.cluster_command import on_cluster
+from odradek.cli.common.cluster_command import CLIENT_ID, on_cluster
 from odradek.cli.output.report import Report
 from odradek.cli.output.status_line import status_line
 from odradek.cli.output.table import JSON
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.client.admin.admin_client import AdminClient
+from odradek.client.connection.broker_connection import VERSION, ClientIdentity
 from odradek.health.backup import backup_problem, point_age_ms_max
 from odradek.metadata.backup_leases import BACKUP, lease_key
+from odradek.net.peer_client import SOFTWARE_NAME
 from odradek.protocol.standby import BackupStatus, StandbyStatus
 from odradek.storage.files.filesystem import RealFileSystem
 
@@ -155,7 +157,8 @@ def _compare(options: argparse.Namespace, state: ClusterState, directory: Path) 
         return ExitCode.DONE
 
     try:
-        on_cluster(options, compare)
+        # This reads the whole cluster. Client quotas exempt the nodes' software, if the user has ClusterAction.
+        on_cluster(options, compare, ClientIdentity(CLIENT_ID, VERSION, SOFTWARE_NAME))
     finally:
         line.clear()
     return comparisons[0]

@@ -28,6 +28,7 @@ from odradek.client.errors import ClientError, NoBrokersAvailable, OperationTime
 
 if TYPE_CHECKING:
     from odradek.client.admin.admin_client import AdminClient
+    from odradek.client.connection.broker_connection import ClientIdentity
     from odradek.client.connection.requester import Requester
 
 TIMEOUT_DEFAULT: Final = "30s"
@@ -173,15 +174,17 @@ def not_wanted() -> Report:
     return Report(failures=[CommandFailed("nothing was changed")])
 
 
-def on_cluster(options: argparse.Namespace, work: Callable[[AdminClient], Awaitable[int]]) -> int:
+def on_cluster(options: argparse.Namespace, work: Callable[[AdminClient], Awaitable[int]], identity: ClientIdentity | None = None) -> int:
     """Run `work` with an admin client for the cluster that the options name, and return the exit code.
+
+    `identity` replaces the command line's own.
 
     Raises:
         CommandFailed: the cluster is unreachable, rejected a request or timed out.
     """
     from odradek.client.admin.admin_client import AdminClient
 
-    return _connected(options, lambda requester: work(AdminClient(requester, options.timeout / 1_000)))
+    return _connected(options, lambda requester: work(AdminClient(requester, options.timeout / 1_000)), identity)
 
 
 def _addresses(options: argparse.Namespace) -> Sequence[Address]:
@@ -192,7 +195,7 @@ def _addresses(options: argparse.Namespace) -> Sequence[Address]:
         raise CommandFailed(f"--bootstrap: {error}", code=ExitCode.WRONG_USAGE) from error
 
 
-def _connected(options: argparse.Namespace, work: Callable[[Requester], Awaitable[int]]) -> int:
+def _connected(options: argparse.Namespace, work: Callable[[Requester], Awaitable[int]], identity: ClientIdentity | None = None) -> int:
     import asyncio
 
     from odradek.client.connection.broker_connection import VERSION, ClientIdentity
@@ -200,11 +203,11 @@ def _connected(options: argparse.Namespace, work: Callable[[Requester], Awaitabl
     from odradek.client.connection.requester import Requester
 
     addresses = _addresses(options)
-    identity = ClientIdentity(CLIENT_ID, VERSION)
+    client_identity = identity or ClientIdentity(CLIENT_ID, VERSION)
     connector = connector_of(options)
 
     async def run() -> int:
-        async with NodePool(addresses, identity, connector=connector) as pool:
+        async with NodePool(addresses, client_identity, connector=connector) as pool:
             return await work(Requester(pool))
 
     try:
