@@ -228,6 +228,7 @@ def test_remedy_for_a_corrupt_partition_makes_the_points_complete():
             problem = await site.problem()
             assert "scratch-0 from offset 7" in problem.detail
             assert problem.command == ("topic", "truncate", "scratch:0", "--before", "8")
+            assert problem.detail.startswith("The command below deletes all records before offset 8, also healthy ones")
             argument_parser("topic").parse_whole(problem.words("east", None))
 
             (await admin.delete_records({SCRATCH: 8})).all()

@@ -54,7 +54,7 @@ class LackingPartitions:
         lacks = [Lack(*key, None if key in offline else topics[key[0]].partitions[key[1]].end) for key in sorted(failures)]
         key = lacks[0].key
         topic, failure = topics[key[0]], failures[key]
-        remedy = ""
+        warning = remedy = ""
         command: tuple[str, ...] = ("topic", "describe", topic.name)
         if key in offline:
             remedy = ". Start a broker that has the partition, or delete the topic"
@@ -62,9 +62,10 @@ class LackingPartitions:
             remedy = f". Unless another replica repairs it, follow {REPAIR_PAGE}"
             readable_offset = None if topic.is_compacted else await self._readable_offset(topics, key, positions[key].end)
             if readable_offset is not None:
-                remedy += f", or delete its records before offset {readable_offset} with this command"
+                # The status shortens a long text, so this comes first.
+                warning = f"the command below deletes all records before offset {readable_offset}, also healthy ones; "
                 command = ("topic", "truncate", f"{topic.name}:{key[1]}", "--before", str(readable_offset))
-        text = f"its points lack {lacking_text(as_copied(topics, lacks, positions), lacks)}, because {failure.reason}{remedy}"
+        text = f"{warning}its points lack {lacking_text(as_copied(topics, lacks, positions), lacks)}, because {failure.reason}{remedy}"
         self.lacks, self.trouble = lacks, Trouble(text, BACKUP_INCOMPLETE, command)
 
     async def _readable_offset(self, topics: Topics, key: PartitionKey, corrupt_offset: int) -> int | None:
