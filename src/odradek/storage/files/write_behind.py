@@ -40,7 +40,8 @@ class WriteBehind:
             self._release(written)
 
     def _release(self, handle: FileHandle) -> None:
-        if sys.platform != "linux" or (descriptor := handle.file().fileno()) is None:
+        descriptor = handle.file().fileno() if sys.platform == "linux" else None
+        if descriptor is None:
             return
         if len(self._releases) == RELEASES_MAX:
             self._releases.popleft().result()
