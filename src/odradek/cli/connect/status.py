@@ -30,7 +30,7 @@ def run(options: argparse.Namespace) -> int:
     parts = [("connector", status["connector"]), *((one["id"], one) for one in status["tasks"])]
     is_source = status.get("type") == "source"
     slot = source_details(client, options.connector, "slot") if is_source else {}
-    rows = [_row(task, one) for task, one in parts]
+    rows = [_row(task, part) for task, part in parts]
     report = listing(options.output, COLUMNS, rows, none="", dispensable=("worker",))
     # The table has only the start of a running task's warnings.
     notices = [line for _, part in parts if part["state"] != "FAILED" for line in part.get("trace", "").splitlines()]

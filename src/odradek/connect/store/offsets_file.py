@@ -92,7 +92,7 @@ def load_offsets(path: Path, offsets: SourceOffsets) -> None:
 
 
 def save_offsets(path: Path, offsets: SourceOffsets, revision: int) -> None:
-    lines = [compact_json([name, *one]) for name in offsets.by_connector for one in offsets.of(name)]
+    lines = [compact_json([name, *entry]) for name in offsets.by_connector for entry in offsets.of(name)]
     if revision != _REVISION_WITHOUT_HEADER:
         lines.insert(0, compact_json({_REVISION: revision}))
     beside = path.with_name(f"{path.name}.new")

@@ -162,7 +162,7 @@ class TableRecords(ChangeEvents):
     @cached_property
     def partial_row_schema(self) -> Schema:
         """The schema of an event whose old row has null for the columns that are not in the WAL. A registry would reject it."""
-        catalog = {name: one._replace(is_nullable=True, default=None) for name, one in self.layout.catalog.items()}
+        catalog = {name: column._replace(is_nullable=True, default=None) for name, column in self.layout.catalog.items()}
         layout = self.layout._replace(catalog=catalog, has_null_labels=True)
         return TableRecords(self._settings, self._selection, self._readers, self._headers, layout).schema
 

@@ -282,7 +282,9 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
             if problem is not None:
                 self._transactions = None
             else:
-                columns = {one.table: one.new_rows.incrementing_column for one in self._targets if one.table and one.new_rows}
+                columns = {
+                    target.table: target.new_rows.incrementing_column for target in self._targets if target.table and target.new_rows
+                }
                 problem = self._transactions.tables_problem(connection, columns)
             problem = self._zone_problem(connection) if problem is None else f"{_LATE_ROWS} {problem}"
         if problem is not None and self.settings.open_transactions.lower() == "wait":

@@ -391,11 +391,13 @@ class PersistentQueries:
     async def await_backfills(self, sources: Collection[str]) -> None:
         """Like `catch_up`, but only for sources that a query other than a view feeds, and only until it has caught up once."""
         for source in sources:
-            while any(
-                runner and runner.may_be_backfilling for runner in (self.runners.get(one.query.id) for one in self.upstream([source]))
-            ):
+            while self._has_backfill(source):
                 await self.catch_up([source])
                 await asyncio.sleep(0)
+
+    def _has_backfill(self, source: str) -> bool:
+        runners = (self.runners.get(deployment.query.id) for deployment in self.upstream([source]))
+        return any(runner is not None and runner.may_be_backfilling for runner in runners)
 
     async def await_earlier_rows(self, view: str) -> bool:
         """See `CircuitRunner.await_earlier_rows`."""
