@@ -126,6 +126,11 @@ CONSOLE = {
     **{f"POST /security/acls/{verb}": ("cluster:ALTER", ACL) for verb in ("create", "delete")},
     **{f"POST /security/quotas/{verb}": ("cluster:ALTER_CONFIGS", QUOTA) for verb in ("set", "remove")},
     "POST /security/users/delete": ("cluster:ALTER", {"name": "WORK-guest", "confirm": "WORK-guest"}),
+    "GET /security/roles": ("cluster:DESCRIBE", None),
+    "POST /security/roles/create": ("cluster:ALTER", {"name": "WORK-role"}),
+    "POST /security/roles/assign": ("cluster:ALTER", {"name": "WORK-role", "member": "guest"}),
+    "POST /security/roles/unassign": ("cluster:ALTER", {"name": "WORK-role", "member": "User:guest", "confirm": "User:guest"}),
+    "POST /security/roles/delete": ("cluster:ALTER", {"name": "WORK-role", "confirm": "WORK-role"}),
     **{f"GET /operations{path}": ("", None) for path in ("", "/transactions", "/tiering")},
     "GET /operations/plan": ("cluster:DESCRIBE", None),
     # One broker has no replica to move, so the plan is empty.
