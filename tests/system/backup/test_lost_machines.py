@@ -87,7 +87,7 @@ def test_three_machines_lose_the_writer_with_its_partition_and_then_everything(t
 
     for index in range(len(HOSTS)):
         shutil.rmtree(f"old-{index}")
-    output = output_of("backup", "restore", "bucket", "--data", "new-0", "--machines", "3")
+    output = output_of("backup", "restore", "bucket", "--data", "new-0", "--machines", "3", "--allow-incomplete")
     assert "warning: the point lacks scratch-0 from offset 1" in output
     for index, token in enumerate(re.findall(r"--token (\S+)", output), 1):
         output_of("backup", "restore", "bucket", "--data", f"new-{index}", "--token", token)
