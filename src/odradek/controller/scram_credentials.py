@@ -1,7 +1,8 @@
 """AlterUserScramCredentials: sets and deletes users' SCRAM credentials (KIP-554, `ScramControlManager`).
 
 The changes for one user are atomic. The controller receives only salted passwords. One request may set a credential for each mechanism;
-Kafka rejects that as a duplicate, although its documentation shows it. Kafka also keeps a deleted user's delegation tokens.
+Kafka rejects that as a duplicate, although its documentation shows it.
+Kafka also keeps the delegation tokens of a deleted user or a replaced password.
 """
 
 from __future__ import annotations
@@ -68,15 +69,20 @@ def decide_alter_user_scram_credentials(
 
 
 def _token_removals(image: MetadataImage, changes: Mapping[ScramKey, CredentialRecord]) -> list[RemoveDelegationTokenRecord]:
-    """For the tokens that a user who loses its last credential owns, or has requested for others."""
+    """For the tokens that a user owns or has requested, if the user is deleted or gets a new password.
+
+    Anyone who knew the old password could have requested them.
+    """
 
     def has_credential(key: ScramKey) -> bool:
         return isinstance(changes[key], UserScramCredentialRecord) if key in changes else key in image.scram.credentials
 
     users = {key.user for key in changes}
-    deleted = {USER_PREFIX + user for user in users if not any(has_credential(ScramKey(number, user)) for number in MECHANISM_BY_NUMBER)}
+    deleted = {user for user in users if not any(has_credential(ScramKey(number, user)) for number in MECHANISM_BY_NUMBER)}
+    replaced = {key.user for key in changes if key in image.scram.credentials and has_credential(key)}
+    principals = {USER_PREFIX + user for user in deleted | replaced}
     tokens = image.delegation_tokens.tokens.values()
-    return [RemoveDelegationTokenRecord(token_id=token.token_id) for token in tokens if deleted & {token.owner, token.requester}]
+    return [RemoveDelegationTokenRecord(token_id=token.token_id) for token in tokens if principals & {token.owner, token.requester}]
 
 
 def _refusal(image: MetadataImage, change: Change) -> Refusal | None:

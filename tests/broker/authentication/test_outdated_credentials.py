@@ -63,7 +63,8 @@ def test_expired_delegation_token_loses_an_open_connection(at, caplog):
     asyncio.run(scenario())
 
 
-def test_deleted_user_loses_its_delegation_tokens_and_their_connections(at, caplog):
+@pytest.mark.parametrize("change", ["deleted", "replaced"])
+def test_changed_user_loses_its_delegation_tokens_and_their_connections(at, caplog, change):
     login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "SCRAM-SHA-512", "sasl.username": "dora", "sasl.password": "old"}
 
     async def scenario():
@@ -80,7 +81,10 @@ def test_deleted_user_loses_its_delegation_tokens_and_their_connections(at, capl
 
             async with bearer_of(at["SASL_PLAINTEXT"], token) as bearer:
                 await bearer.describe_cluster()
-                await admin.users.delete_password("dora", ScramMechanism.SHA_512)
+                if change == "deleted":
+                    await admin.users.delete_password("dora", ScramMechanism.SHA_512)
+                else:
+                    await admin.users.set_password("dora", "new", mechanism=ScramMechanism.SHA_512)
                 await until_closed(caplog, "delegation token of User:dora")
             assert [one.token_id for one in await anna.tokens.list()] == [kept.token_id]
 
