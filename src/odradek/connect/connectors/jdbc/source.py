@@ -10,29 +10,36 @@ import asyncio
 import logging
 import time
 from collections.abc import Callable, Generator, Mapping, Sequence
-from contextlib import closing, suppress
+from contextlib import closing
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, ClassVar, Final, TypeVar, final
+from typing import TYPE_CHECKING, ClassVar, Final, TypeVar, final
 
-from odradek.base.errors import OdradekError, SettingError
+from odradek.base.errors import SettingError
 from odradek.connect.connectors.jdbc.column_schemas import granular_schema, granular_value
 from odradek.connect.connectors.jdbc.connection_checks import connection_problems
 from odradek.connect.connectors.jdbc.late_commits import Horizon
 from odradek.connect.connectors.jdbc.new_rows import NewRows, Position, Row, database_time
-from odradek.connect.connectors.jdbc.open_transactions import OpenTransactions
 from odradek.connect.connectors.jdbc.passed_rows import ROW_COUNT, PassedRows
 from odradek.connect.connectors.jdbc.rechecks import Recheck, recheck
 from odradek.connect.connectors.jdbc.selections import Selection, Selections
 from odradek.connect.connectors.jdbc.server_zone import zone_problem
 from odradek.connect.connectors.jdbc.settings import SOURCE_IGNORED, SOURCE_UNSUPPORTED, JdbcSourceSettings
+from odradek.connect.connectors.jdbc.source_database import (
+    LATE_ROWS,
+    database_of,
+    database_problem,
+    incrementing_column,
+    list_tables,
+    open_transactions_of,
+)
 from odradek.connect.connectors.jdbc.table_selection import TableName, TableSelection, check_patterns
 from odradek.connect.connectors.jdbc.values import ColumnValues, zone_named
 from odradek.connect.data.logical_types import TIMESTAMP_NAME, timestamp_of
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import Schema, struct_of
-from odradek.connect.databases.database import Database, is_passing
+from odradek.connect.databases.database import is_passing
 from odradek.connect.databases.library import sqlalchemy
 from odradek.connect.plugin.compatibility import Unsupported
 from odradek.connect.plugin.connector import SourceConnector, SourceOffset, SourcePartition
@@ -53,13 +60,11 @@ PAUSE_S_MAX: Final = 0.5
 # A table checks this often whether the open transactions have ended. After BRIEF_WAIT_S, it checks once per poll and names one.
 WAIT_CHECK_S: Final = 0.05
 BRIEF_WAIT_S: Final = 2.0
-VALIDATION_TIMEOUT_MS: Final = 10_000
 # The share of its time that a task spends on checking the rows before its offsets.
 RECHECK_SHARE: Final = 0.01
 # How many recent rows a task remembers at least: of all its tables together, and of each.
 TASK_RECENT_ROWS_MIN: Final = 10_000
 TABLE_RECENT_ROWS_MIN: Final = 1_000
-_LATE_ROWS: Final = "The source can miss rows that commit late, because"
 _UNLISTED: Final = "InnoDB to refresh information_schema.innodb_trx. Other sessions must leave that table unread for 0.1 seconds at times"
 
 T = TypeVar("T")
@@ -137,7 +142,7 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
             problems["mode"] = (
                 "mode=bulk repeats every row at each poll, which exactly.once.support=required forbids: use incrementing, timestamp or both"
             )
-        if not problems and settings.forbids_missed_rows and (problem := await _database_problem(settings)):
+        if not problems and settings.forbids_missed_rows and (problem := await database_problem(settings)):
             problems["open.transactions"] = problem
         return problems
 
@@ -147,12 +152,12 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
         if settings.query_text:
             return [{}]
 
-        database = _database_of(settings)
+        database = database_of(settings)
 
         def list_names() -> list[str]:
             with closing(database):
                 try:
-                    return [_task_name(table) for table in _list_tables(database, settings)[1]]
+                    return [_task_name(table) for table in list_tables(database, settings)[1]]
                 except (sqlalchemy.exc.SQLAlchemyError, OSError) as error:
                     raise database.as_connect_error(error) from error
 
@@ -162,11 +167,11 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
     async def open(self) -> None:
         """Describe the tables and load their offsets."""
         settings = self.settings
-        self._database = _database_of(settings)
+        self._database = database_of(settings)
         self._database.warn_of_ignored_options(self.context.connector)
         self._values = ColumnValues(zone_named(settings.db_timezone))
         self._selections = Selections(self._database, self._values, settings.query_text, settings.numeric_mapping.lower())
-        self._transactions = _open_transactions(settings, self._database)
+        self._transactions = open_transactions_of(settings, self._database)
         self._warning: str | None = None
         try:
             self._targets = await self._database.call(self._open_targets, settings.database_timeout_ms)
@@ -286,7 +291,7 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
                     target.table: target.new_rows.incrementing_column for target in self._targets if target.table and target.new_rows
                 }
                 problem = self._transactions.tables_problem(connection, columns)
-            problem = self._zone_problem(connection) if problem is None else f"{_LATE_ROWS} {problem}"
+            problem = self._zone_problem(connection) if problem is None else f"{LATE_ROWS} {problem}"
         if problem is not None and self.settings.open_transactions.lower() == "wait":
             raise ConnectError(problem)
         self.notice = self._warning = problem
@@ -314,7 +319,7 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
             self._tables = TableSelection(settings, None, None)
             with engine.connect() as connection:
                 return [_Target(None, settings.topic_prefix, QUERY_PARTITION, *self._describe(connection, None))]
-        self._tables, tables = _list_tables(self._database, settings)
+        self._tables, tables = list_tables(self._database, settings)
         if given := self.context.config.get(TABLES):
             tables = [table for table in tables if _task_name(table) in given.split(",")]
         targets = []
@@ -331,7 +336,7 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
             return selection, None
         number = None
         if "incrementing" in mode:
-            number = _incrementing_column(connection, self._tables, table, selection)
+            number = incrementing_column(connection, self._tables, table, selection)
         positioned = selection
         timestamps = [selection.column(name) for name in self._tables.timestamp_columns(table)] if "timestamp" in mode else []
         if timestamps and self._database.is_mysql:
@@ -434,52 +439,6 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
         )
 
 
-def _database_of(settings: JdbcSourceSettings) -> Database:
-    database = Database(settings.connection_url, settings.connection_user, settings.connection_password, settings.tls_over)
-    database.limit_mysql_waits(settings.database_timeout_ms)
-    return database
-
-
-def _open_transactions(settings: JdbcSourceSettings, database: Database) -> OpenTransactions | None:
-    """None if the source does not wait for them. SQLite has one writer at a time."""
-    mode = settings.mode.lower()
-    if mode == "bulk" or database.kind == "sqlite" or settings.open_transactions.lower() == "ignore":
-        return None
-    return OpenTransactions(is_mysql=database.is_mysql, has_timestamps="timestamp" in mode)
-
-
-async def _database_problem(settings: JdbcSourceSettings) -> str | None:
-    """Why the source could miss late commits. Its task reports a database that is unreachable, and a table that is missing."""
-
-    def check(transactions: OpenTransactions) -> str | None:
-        with closing(database), database.engine.connect() as connection:
-            problem = transactions.problem(connection)
-            if problem is None and not (database.is_mysql or settings.query_text):
-                problem = transactions.tables_problem(connection, _incrementing_columns(connection, database, settings))
-        return problem and f"{_LATE_ROWS} {problem}"
-
-    with suppress(OdradekError, sqlalchemy.exc.SQLAlchemyError, OSError):
-        database = _database_of(replace(settings, database_timeout_ms=VALIDATION_TIMEOUT_MS))
-        if (transactions := _open_transactions(settings, database)) is not None:
-            return await database.call(partial(check, transactions), VALIDATION_TIMEOUT_MS)
-    return None
-
-
-def _incrementing_columns(connection: Connection, database: Database, settings: JdbcSourceSettings) -> dict[TableName, str | None]:
-    """The selected tables, each with the column that alone determines a row's position."""
-    table_selection, tables = _list_tables(database, settings)
-    if settings.mode.lower() != "incrementing":
-        return dict.fromkeys(tables)
-    selections = Selections(database, ColumnValues(zone_named(settings.db_timezone)), "", settings.numeric_mapping.lower())
-    return {
-        table: _incrementing_column(connection, table_selection, table, selections.describe(connection, table)).name for table in tables
-    }
-
-
-def _incrementing_column(connection: Connection, tables: TableSelection, table: TableName | None, selection: Selection) -> Any:
-    return selection.column(tables.incrementing_column(table) or _integer_key(connection, table, selection))
-
-
 def _confluent_partitions(table: TableName | None) -> list[Mapping[str, str]]:
     """The other source partitions under which Confluent's connector stores a table's offset, depending on its driver and version."""
     if table is None:
@@ -490,40 +449,3 @@ def _confluent_partitions(table: TableName | None) -> list[Mapping[str, str]]:
 def _task_name(table: TableName) -> str:
     """Identifies a table in a task's list. The schema is not needed, because the selected tables have distinct names."""
     return table.name.replace(",", "%2C")
-
-
-def _integer_key(connection: Connection, table: TableName | None, selection: Selection) -> str:
-    key: list[str] = []
-    if table is not None:
-        key = sqlalchemy.inspect(connection).get_pk_constraint(table.name, table.schema)["constrained_columns"]
-    integers = [one.name for one in selection.columns if one.name in key and one.schema is not None and _is_integer(one.schema)]
-    if len(integers) != 1:
-        raise ConnectError(f"the primary key of {selection.label} does not have exactly one integer column: set incrementing.column.name")
-    return integers[0]
-
-
-def _is_integer(schema: Schema) -> bool:
-    return schema.parameters.get("scale") == "0" or (schema.type.startswith("int") and schema.name is None)
-
-
-def _list_tables(database: Database, settings: JdbcSourceSettings) -> tuple[TableSelection, list[TableName]]:
-    """The tables that the settings select. Raises ConnectError if one is missing."""
-    inspector: Any = sqlalchemy.inspect(database.engine)
-    catalog = database.engine.url.database
-    if settings.catalog_pattern and not database.is_mysql and settings.catalog_pattern not in (catalog, "%"):
-        raise ConnectError(f"catalog.pattern={settings.catalog_pattern} is not the database of connection.url")
-    only_schema = settings.schema_pattern or (settings.catalog_pattern if database.is_mysql else None)
-    home = only_schema or inspector.default_schema_name
-    selection = TableSelection(settings, catalog, home)
-    schemas = [home]
-    # In MySQL the other schemas are other databases, which only an exact name in table.whitelist selects.
-    if not only_schema and not (database.is_mysql and settings.table_include_list):
-        others = (name for name in inspector.get_schema_names() if name not in (home, "information_schema"))
-        schemas += filter(selection.needs_schema, others)
-    kinds = {one.upper() for one in settings.table_types}
-    found = []
-    for schema in schemas:
-        names = inspector.get_table_names(schema) if kinds & {"TABLE", "PARTITIONED TABLE"} else []
-        names = names + (inspector.get_view_names(schema) if "VIEW" in kinds else [])
-        found += [TableName(schema, name) for name in names]
-    return selection, selection.select(found)
