@@ -396,7 +396,7 @@ class PersistentQueries:
                 await asyncio.sleep(0)
 
     def _has_backfill(self, source: str) -> bool:
-        runners = (self.runners.get(deployment.query.id) for deployment in self.upstream([source]))
+        runners = (self.runners.get(deployment.query.id) for deployment in self.upstream([source]) if not deployment.is_paused)
         return any(runner is not None and runner.may_be_backfilling for runner in runners)
 
     async def await_earlier_rows(self, view: str) -> bool:
