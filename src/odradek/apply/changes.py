@@ -87,6 +87,11 @@ class Plan:
     ignores_owners: bool = False
     progress: Progress = field(default_factory=NoProgress)
 
+    @property
+    def released_subjects(self) -> set[str]:
+        """What the plan deletes, or gives to another owner."""
+        return {change.subject for change in self.changes if change.action == "delete" or change.is_transfer}
+
     def result(self) -> PlanResult:
         changes = [
             PlannedChange(change.action, change.kind, change.name, tuple(change.details), tuple(change.costs), change.loses_records)

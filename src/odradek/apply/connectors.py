@@ -53,7 +53,7 @@ class ConnectorTopics:
 
 
 def connector_configs(worker: WorkerClient) -> dict[str, dict[str, Any]]:
-    """The configurations without the setting that once selected an owner. `connector_owner` returns the current one."""
+    """The configurations without the setting that once selected an owner. `WorkerClient.owner` returns the current one."""
     configs = {name: one["info"]["config"] for name, one in sorted(worker.ask("GET", "connectors", query="expand=info").items())}
     for config in configs.values():
         config.pop(ASSIGNED_OWNER, None)
@@ -74,12 +74,6 @@ UNASSIGNED: Final = Status("UNASSIGNED")
 def connector_statuses(worker: WorkerClient) -> dict[str, Status]:
     statuses = {name: found["status"] for name, found in worker.ask("GET", "connectors", query="expand=status").items()}
     return {name: Status(found["connector"]["state"], tuple(task["state"] for task in found["tasks"])) for name, found in statuses.items()}
-
-
-def connector_owner(worker: WorkerClient, name: str) -> str | None:
-    """The owner's principal. Java's workers report none."""
-    found = worker.find("connectors", name, "owner") if worker.is_odradek else None
-    return None if found is None else found["owner"]
 
 
 def plan_connectors(plan: Plan, cluster: Cluster, folder: Folder, of_sql: Collection[str]) -> ConnectorTopics:
@@ -148,7 +142,7 @@ def _configuration_change(
     new = {key: _value(connector, key, old) for key in connector.config}
     if owner is not None and not worker.is_odradek:
         raise connector.node.error(f"connector {name} has an owner, but only Odradek's workers enforce one", "remove the owner")
-    previous_owner = connector_owner(worker, name) if old and owner is not None else None
+    previous_owner = worker.owner(name) if old and owner is not None else None
     if owner is not None and previous_owner == ROLE_PREFIX + owner:
         owner = previous_owner
     if new == old and owner == previous_owner:

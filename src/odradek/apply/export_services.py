@@ -8,7 +8,7 @@ from http import HTTPStatus
 from typing import Any, Final, final
 
 from odradek.apply.cluster import Cluster
-from odradek.apply.connectors import UNASSIGNED, connector_configs, connector_owner, connector_statuses
+from odradek.apply.connectors import UNASSIGNED, connector_configs, connector_statuses
 from odradek.apply.errors import ApplyError
 from odradek.apply.exported_folder import ExportedFolder
 from odradek.apply.folder import SCHEMAS
@@ -160,7 +160,7 @@ def export_connectors(folder: ExportedFolder, cluster: Cluster, sql: SqlResource
         if settings is None:
             continue
         fields: dict[str, object] = {}
-        if owner := connector_owner(worker, name):
+        if owner := worker.owner(name):
             fields["owner"] = owner
         elif worker.is_odradek and cluster.has_authorizer:
             folder.notes.append(f"connector {name} has no owner, so elsewhere it will belong to the user who applies it")

@@ -32,7 +32,7 @@ def add_impact(plan: Plan, usage: Usage, existing_acls: Collection[Acl]) -> None
 @final
 class _Impact:
     def __init__(self, plan: Plan, usage: Usage, existing_acls: Collection[Acl]) -> None:
-        released = {change.subject for change in plan.changes if change.action == "delete" or change.is_transfer}
+        released = plan.released_subjects
         self._updated = {change.subject for change in plan.changes if change.action == "update"}
         self._uses = [use for use in usage.uses if use.principal is not None and use.user not in released]
 

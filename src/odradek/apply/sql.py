@@ -15,7 +15,7 @@ from odradek.apply.changes import Change, Plan
 from odradek.apply.errors import ApplyError, InvalidFolder
 from odradek.apply.options import Progress
 from odradek.apply.owners import owner_details, transfer_cost
-from odradek.base.sql_labels import sql_label
+from odradek.base.sql_labels import definition_label, sql_label
 from odradek.serde.registered_schema import Schema
 from odradek.sql.client.connection import Connection
 from odradek.sql.client.remote import Remote
@@ -97,8 +97,7 @@ def plan_sql(
 
 
 def _label(step: Step) -> str:
-    """The id of a query and the name of a connector are case-sensitive."""
-    return step.name if step.kind in ("query", "connector") else sql_label(step.name)
+    return definition_label(step.kind, step.name)
 
 
 def _report_failures(plan: Plan, connection: Connection, found: FolderPlan) -> None:

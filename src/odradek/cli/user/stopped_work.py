@@ -10,7 +10,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from odradek.base.errors import ExplainedError
-from odradek.base.sql_labels import sql_label
+from odradek.base.sql_labels import definition_label
 from odradek.cli.common.chosen_cluster import CONNECT_URL, SQL_URL
 from odradek.cli.common.context_services import ContextServices
 from odradek.security.sentences import quoted, who
@@ -32,7 +32,7 @@ class Work(NamedTuple):
     retains_wal: bool = False
 
     def __str__(self) -> str:
-        return f"the {self.kind} {quoted(self.name if self.kind in ('connector', 'query') else sql_label(self.name))}"
+        return f"the {self.kind} {quoted(definition_label(self.kind, self.name))}"
 
 
 class StoppedWork(NamedTuple):
@@ -107,8 +107,7 @@ def connect_worker(services: ContextServices, url: str) -> WorkerClient:
 
 
 def connectors_of(services: ContextServices, url: str, principal: str) -> list[Work]:
-    worker = connect_worker(services, url)
-    owners = {name: (worker.find("connectors", name, "owner") or {}).get("owner") for name in sorted(worker.ask("GET", "connectors"))}
+    owners = connect_worker(services, url).owners()
     return [Work("connector", name, principal) for name, owner in owners.items() if owner == principal]
 
 

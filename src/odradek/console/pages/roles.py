@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from starlette.responses import Response
 
 from odradek.base.error_codes import ErrorCode
-from odradek.base.sql_labels import sql_label
+from odradek.base.sql_labels import definition_label
 from odradek.client import BrokerError
 from odradek.client.admin.core.acl_calls import exact_filter
 from odradek.console.errors import Failure
@@ -111,7 +111,7 @@ async def _owned_definitions(page: Page, role: str) -> list[str]:
         return []
     server = page.access.service("The SQL server", page.cluster.sql)
     (listed,) = await server.call("POST", "ksql", body={"ksql": f"EXPLAIN {reassign_statement(role, role)};"})
-    return [f"the {definition['kind']} {sql_label(definition['name'])}" for definition in listed["definitions"]]
+    return [f"the {definition['kind']} {definition_label(definition['kind'], definition['name'])}" for definition in listed["definitions"]]
 
 
 async def _owned_connectors(page: Page, role: str) -> list[str]:

@@ -78,6 +78,15 @@ class WorkerClient:
         """Whether the worker has Odradek's additional routes. Raises ExplainedError."""
         return str(self.ask("GET").get("commit")).startswith("odradek-")
 
+    def owner(self, connector: str) -> str | None:
+        """The owner's principal. Java's workers report none. Raises ExplainedError."""
+        found = self.find("connectors", connector, "owner") if self.is_odradek else None
+        return None if found is None else found["owner"]
+
+    def owners(self) -> dict[str, str | None]:
+        """The owner of each connector, in the order of their names. Raises ExplainedError."""
+        return {connector: self.owner(connector) for connector in sorted(self.ask("GET", "connectors"))}
+
     def validate(self, connector_class: str, config: Mapping[str, str], *, with_permissions: bool = False) -> Any:
         """The worker's validation result, with `warnings`. Raises ExplainedError."""
         query = "warnings=true&permissions=true" if with_permissions else "warnings=true"
