@@ -15,6 +15,7 @@ import sys
 import tempfile
 from contextlib import suppress
 from pathlib import Path
+from typing import ClassVar
 
 import httpx
 import psycopg
@@ -118,6 +119,9 @@ class StoredPostgres(DatabaseServer):
 
 
 class Sources(Processing):
+    # The stored events are old, so a topic and its mirrored copy would be compacted at different times.
+    settings: ClassVar = Processing.settings | {"log.cleaner.enable": "false"}
+
     def sql(self):
         return odradek.sql.connect(f"http://127.0.0.1:{self.sql_port}", dialect="standard")
 

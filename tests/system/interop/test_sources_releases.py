@@ -90,7 +90,6 @@ def test_source_resumes_follows_migrations_and_is_dropped_whole(archive, tmp_pat
         platform.call_connector("PATCH", "config", {"database.port": str(server.port)})
         platform.call_connector("PUT", "resume")
         platform.check(database)
-        # The cleaner may have compacted the stored events meanwhile.
         assert [operation for position, operation in operations(platform).items() if position not in stored_operations] == ["u", "d"]
         check_move_to_circuit(platform, sql)
         if platform.has_pipeline():

@@ -87,6 +87,11 @@ def delay_stops(monkeypatch, *, abandons=False):
 
     stopping = []
     monkeypatch.setattr(TaskThread, "stop", abandon if abandons else delayed_stop)
+    # The next task fences an abandoned one, which then ends at its next write.
+    is_alive = TaskThread.is_alive.fget
+    monkeypatch.setattr(
+        TaskThread, "is_alive", property(lambda thread: is_alive(thread) or (thread.is_abandoned and not may_stop.is_set()))
+    )
     return may_stop
 
 
