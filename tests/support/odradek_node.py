@@ -31,12 +31,12 @@ _LASTING_PORTS: Final = [port for port in range(10_100, 18_000, 4) if port // 10
 # Tests that run at the same time have ports of their own. The last share is for a process beside the workers, such as a kept seed's.
 _WORKERS_COUNT: Final = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "0"))
 _WORKER: Final = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
-_LAST_SHARE: Final = 160
+_LAST_SHARE: Final = 240
 _OWN_PORTS: Final = _LASTING_PORTS[_WORKER:-_LAST_SHARE:_WORKERS_COUNT] if _WORKERS_COUNT else _LASTING_PORTS[-_LAST_SHARE:]
 _next_ports: Final = itertools.cycle(random.SystemRandom().sample(_OWN_PORTS, len(_OWN_PORTS)))
 # Separate test runs on one machine share ports, and a port is unused until its server starts and while it restarts. So a process claims its
 # latest ports by binding the next number in UDP, which no server uses.
-_CLAIMS_MAX: Final = 20
+_CLAIMS_MAX: Final = 32
 _claims: Final[deque[socket.socket]] = deque()
 
 _ADDRESS: Final = re.compile(r"\b(127\.0\.0\.1|localhost):(\d+)\b")
