@@ -59,6 +59,8 @@ class CatalogColumn(msgspec.Struct, frozen=True, omit_defaults=True):
     problem: str = ""
     # The text of its `MissingValue`. Without one, an event that lacks the field has null.
     missing_value: str = ""
+    # Whether the column is NOT NULL, although its field is optional.
+    is_not_null: bool = False
 
 
 class TableIdentity(msgspec.Struct, frozen=True, omit_defaults=True):

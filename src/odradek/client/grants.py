@@ -31,12 +31,12 @@ def is_denial(error: BaseException, codes: Collection[int] = _DENIALS) -> bool:
     return False
 
 
-def grant_command(settings: Mapping[str, object], grants: Iterable[Grant]) -> str:
-    """The command has USER unless the SASL settings name the user."""
-    user = str(settings.get("sasl.username") or "USER")
+def grant_command(settings: Mapping[str, object], grants: Iterable[Grant], *, principal: str = "") -> str:
+    """Without a `principal`, the command has USER unless the SASL settings name the user."""
+    grantee = ("--principal", principal) if principal else ("--user", str(settings.get("sasl.username") or "USER"))
     words = [word for grant in dict.fromkeys(grants) for word in grant]
-    return shlex.join(["odradek", "acl", "create", "--user", user, *words])
+    return shlex.join(["odradek", "acl", "create", *grantee, *words])
 
 
-def grant_advice(settings: Mapping[str, object], grants: Iterable[Grant]) -> str:
-    return f"an administrator can grant the ACLs with `{grant_command(settings, grants)}`"
+def grant_advice(settings: Mapping[str, object], grants: Iterable[Grant], *, principal: str = "") -> str:
+    return f"an administrator can grant the ACLs with `{grant_command(settings, grants, principal=principal)}`"

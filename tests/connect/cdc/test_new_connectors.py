@@ -1,15 +1,17 @@
 """A new CDC connector publishes no value that its table lacks, and compacts no history unasked."""
 
-import json
 from decimal import Decimal
 
 import pytest
 
+from odradek.changes.rows import TableName
 from odradek.connect.cdc.common.envelope import UnconvertibleValue
 from odradek.connect.cdc.common.settings import CdcSettings
 from odradek.connect.cdc.postgres.source import PostgresChanges
 from odradek.connect.cdc.repair.requirements import record_format
 from odradek.connect.connectors.jdbc.debezium_sink import DebeziumJdbcSink
+from odradek.connect.converters.choice import converter_for
+from odradek.connect.copying.table_events import table_shape
 from odradek.connect.core.upgrades import with_former_defaults
 from odradek.connect.plugin.catalog import Catalog
 from odradek.connect.plugin.harness import try_sink
@@ -71,25 +73,42 @@ ZONES = {
         ({}, [None, None]),
         ({"value.converter": "JsonConverter", "value.converter.schemas.enable": "false", **ZONES}, [None, None]),
         ({"zero.substitutes": "true"}, [0, "new"]),
+        *(
+            ({"value.converter": name}, [None, None])
+            for name in ("JsonConverter", "AvroConverter", "ProtobufConverter", "JsonSchemaConverter")
+        ),
+        ({"value.converter": "AvroConverter", "zero.substitutes": "true"}, [0, "new"]),
     ],
 )
-def test_a_delete_without_a_schema_invents_no_value(shop, worker, settings, missing):
+def test_a_delete_invents_no_value(shop, worker, registry, settings, missing):
     shop.sql("CREATE TABLE t (id int PRIMARY KEY, amount int NOT NULL, state text NOT NULL DEFAULT 'new')")
     shop.sql("INSERT INTO t VALUES (1, 25, 'paid')")
-    config = {
-        "connector.class": "postgres-changes", "database.hostname": "127.0.0.1", "database.port": str(shop.server.port),
-        "database.user": shop.server.user, "database.dbname": shop.name, "topic.prefix": shop.name, "slot.name": shop.name,
-    }  # fmt: skip
+    topic, converter = f"{shop.name}.public.t", converter_for("value", settings, {"schema.registry.url": registry.url})
 
     def events():
-        return [json.loads(record.value) for record in shop.records(f"{shop.name}.public.t") if record.value]
+        return [converter.read(topic, record.value, record.headers)[0] for record in shop.records(topic) if record.value]
 
-    assert worker(f"PUT /connectors/{shop.name}/config", config | settings)[0] == 201
+    assert worker(f"PUT /connectors/{shop.name}/config", shop.plain_config() | settings)[0] == 201
     wait_until(events, "the snapshot")
     shop.sql("DELETE FROM t")
     wait_until(lambda: events()[-1]["op"] == "d", "the delete")
     worker(f"DELETE /connectors/{shop.name}")
     assert list(events()[-1]["before"].values()) == [1, *missing]
+
+
+@only_postgres
+def test_a_sources_copies_keep_not_null_and_its_schema_ignores_the_replica_identity(shop):
+    shop.sql(
+        "CREATE TABLE t (id int PRIMARY KEY, amount int NOT NULL, price numeric(5) NOT NULL, note text)", "INSERT INTO t VALUES (1, 2, 3)"
+    )
+    shop.start()
+    table = shop.assert_equal("t")["t"]
+    columns = table_shape(table, TableName("public", "t"), "postgresql").table.columns
+    assert [column.name for column in columns if not column.is_nullable] == ["id", "amount"]
+    shop.sql("DELETE FROM t", "ALTER TABLE t REPLICA IDENTITY FULL", "INSERT INTO t VALUES (2, 2, 3)")
+    assert shop.assert_equal("t")["t"].value_schema == table.value_schema
+    events = [shop._converter.read(table.topic, record.value, record.headers)[0] for record in shop.records(table.topic) if record.value]
+    assert [event["before"] for event in events if event["op"] == "d"] == [{"id": 1, "amount": None, "price": None, "note": None}]
 
 
 @only_postgres

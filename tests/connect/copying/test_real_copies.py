@@ -225,6 +225,8 @@ MIGRATIONS = (
     "ALTER TABLE items ALTER n TYPE text USING n + 1, ALTER a TYPE varchar(2) USING left(a, 2)",
     "ALTER TABLE items DROP b, ADD b date",
     "ALTER TABLE items ALTER id TYPE bigint",
+    "ALTER TABLE items ADD needed int NOT NULL DEFAULT 1",
+    "ALTER TABLE items ALTER needed DROP NOT NULL; UPDATE items SET needed = NULL WHERE id = 1",
     "ALTER TABLE items DROP CONSTRAINT items_pkey, ADD PRIMARY KEY (fixed, id)",
     "BEGIN; TRUNCATE items; INSERT INTO items (id) VALUES (1), (2); COMMIT",
 )

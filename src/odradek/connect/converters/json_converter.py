@@ -134,7 +134,6 @@ class JsonConverter:
     def __init__(self, settings: JsonSettings) -> None:
         """Raises DataError if `schema.content` is not a valid schema."""
         self._settings = settings
-        self.writes_schemas = settings.schemas_enable
         self._rules = PayloadRules(settings.replace_null_with_default, settings.decimal_format.upper() == "NUMERIC")
         self._envelopes = _Envelopes(self._rules, settings.schemas_cache_size)
         text = settings.schema_content.strip()
@@ -236,10 +235,6 @@ class LenientValues:
             if schema is None:
                 raise
             return json_bytes(with_quoted_floats(value))
-
-
-def is_schemaless_json(converter: object) -> bool:
-    return isinstance(converter, LenientValues) or (isinstance(converter, JsonConverter) and not converter.writes_schemas)
 
 
 def _is_schema(content: Any) -> bool:

@@ -54,7 +54,7 @@ def table_shape(described: CatalogTable, name: TableName, dialect: str) -> Shape
     for column in described.columns:
         if not column.problem and column.field in types:
             written = types[column.field]
-            is_nullable = written.is_nullable and column.field not in described.key
+            is_nullable = written.is_nullable and not column.is_not_null and column.field not in described.key
             columns.append(Column(column.name, event_type(written, column.declaration, dialect), is_nullable, column.declaration))
             origins.append(Origin(column.field, column_ids.get(column.field, ""), column.missing_value))
     has_hidden_key = described.key == (ROW_KEY,)

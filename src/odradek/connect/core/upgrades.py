@@ -29,6 +29,7 @@ _DEFAULTS_BEFORE_2: Final = {
     "tls.default.mode": "prefer",
     "topic.repair": "false",
     "zero.substitutes": "true",
+    "column.include.generated": "false",
     "file.encoding.errors": "replace",
     "interval.handling.mode": "numeric",
 }
@@ -66,6 +67,11 @@ def skips_unsendable_records(revision: int) -> bool:
 
 def checks_registry_credentials(revision: int) -> bool:
     """Whether validation rejects a converter that would send its credentials in plaintext."""
+    return revision >= 2
+
+
+def checks_cdc_creation(revision: int) -> bool:
+    """Whether `create` checks a CDC source's privileges and ACLs. A standalone worker creates its former connectors at each start."""
     return revision >= 2
 
 

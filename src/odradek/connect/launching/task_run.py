@@ -19,7 +19,6 @@ from odradek.connect.cdc.common.transactions import transaction_topic
 from odradek.connect.cdc.repair.progress import Progress
 from odradek.connect.cdc.repair.state import TABLE, TableState
 from odradek.connect.cdc.repair.table_records import repaired_tables
-from odradek.connect.converters.json_converter import is_schemaless_json
 from odradek.connect.core.connector_settings import SinkSettings, SourceSettings
 from odradek.connect.core.error_handling import ErrorRules
 from odradek.connect.core.offset_entries import entries
@@ -135,7 +134,6 @@ async def _run_source(
         if isinstance(instance, CdcSource):
             instance.confirm_offsets = partial(handover.confirm_offsets, plan, host)
             instance.standby_status = host.standby_status
-            instance.is_schemaless = is_schemaless_json(outlet.converters[1])
             async with Admin(settings=plan.client.admin()) as admin:
                 groups = GroupWriter(admin, str(plan.id), partial(host.topic_problem, AclOperation.WRITE))
                 await _run_cdc_source(plan, instance, source, outlet, creation, writing, host, signals, groups)

@@ -117,10 +117,11 @@ class ServerRoutes:
         config.setdefault(CLASS, canonical_name(connector))
         await self._connectors.admission.refresh_for(caller_of(request), config)
         owned = self._connectors.admission.owned(caller_of(request), config)
-        if request.query_params.get("permissions") == "true" and "name" in owned:
+        checks_acls = request.query_params.get("permissions") == "true" and "name" in owned
+        if checks_acls:
             self._connectors.admission.require_place(caller_of(request), owned)
             await self._connectors.admission.require_rights(caller_of(request), owned)
-        found = await self._connectors.validated_change(owned, caller_of(request))
+        found = await self._connectors.validated_change(owned, caller_of(request), checks_acls=checks_acls)
         if found.connector is not connector:
             raise HttpRefusal(400, f"Included connector type {config[CLASS]} does not match request type {request.path_params['plugin']}")
         infos = found.infos(config)

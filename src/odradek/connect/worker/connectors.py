@@ -17,6 +17,8 @@ from typing import Final, final
 from odradek.base.errors import SettingError
 from odradek.base.json_value import JsonObject, JsonValue
 from odradek.connect.access.admission import Admission
+from odradek.connect.cdc.common.record_format import CdcSource
+from odradek.connect.cdc.common.settings import CdcSettings
 from odradek.connect.cdc.repair.compaction_warning import compaction_warning, repairing_source
 from odradek.connect.cdc.repair.requirements import PLAIN_LOG_CHOICE
 from odradek.connect.config_providers import ConfigProviders
@@ -37,15 +39,17 @@ from odradek.connect.core.owners import OWNER, public
 from odradek.connect.core.reconciling import has_catalog
 from odradek.connect.core.sink_positions import position_key, stored_positions
 from odradek.connect.core.statuses import State, Status
-from odradek.connect.core.upgrades import with_former_defaults
+from odradek.connect.core.upgrades import checks_cdc_creation, with_former_defaults
 from odradek.connect.core.worker_settings import WorkerSettings
 from odradek.connect.error_redaction import ReaderView
 from odradek.connect.plugin.catalog import Catalog, ConnectorClass, UnknownConnector
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import ConnectError
+from odradek.connect.plugin.settings import settings_from
 from odradek.connect.store.errors import StoreFailed
 from odradek.connect.store.state import Kind, Store
 from odradek.connect.tasks.transaction_access import check_transactions
+from odradek.connect.worker.cdc_creation import database_check, require_topic_acls, source_topics, with_findings
 from odradek.connect.worker.membership import Membership
 from odradek.connect.worker.refusals import LedElsewhere, invalid, no_leader, not_found, one_address, unknown
 from odradek.connect.worker.status_writer import StatusWriter
@@ -127,14 +131,29 @@ class Connectors:
         """Validate a new connector, or an update of the one with its name. Raises HttpRefusal if its class is missing or unknown."""
         return await validated(self.catalog, config, self.defaults, self.providers, self._defaults_revision(config))
 
-    async def validated_change(self, config: Config, caller: Caller) -> Validated:
-        """Also require an explicit `topic.repair` if its default would compact the history of existing topics."""
+    async def validated_change(self, config: Config, caller: Caller, *, checks_acls: bool = True) -> Validated:
+        """Also check a new CDC source, and require an explicit `topic.repair` if its default would compact existing topics' history."""
         found = await self.validated(config)
+        if not found.problems:
+            found = await self._with_cdc_findings(found, config, caller, checks_acls=checks_acls)
         if found.problems or REPAIR in config or has_catalog(config):
             return found
         warning = await self.compaction_warning(found.connector, config, caller)
         problem = f"{warning}. Set {REPAIR}=true to accept that, or {PLAIN_LOG_CHOICE}"
         return replace(found, problems={REPAIR: [problem]}) if warning else found
+
+    async def _with_cdc_findings(self, found: Validated, config: Config, caller: Caller, *, checks_acls: bool) -> Validated:
+        """Raises HttpRefusal if an ACL is missing."""
+        connector, is_new = found.connector, config.get(NAME, "") not in self.store.state.configs.connectors
+        if not (issubclass(connector, CdcSource) and is_new and checks_cdc_creation(self._defaults_revision(config))):
+            return found
+        effective = self.effective(config)
+        settings: CdcSettings = settings_from(connector.settings_class, effective)
+        check = await database_check(connector, settings)
+        found = with_findings(found, check, partial(self.providers.hidden, config=config))
+        if checks_acls and not found.problems:
+            await require_topic_acls(self.admission.rights, caller, config, settings, source_topics(settings, effective, check.tables))
+        return found
 
     async def compaction_warning(self, connector: ConnectorClass, config: Config, caller: Caller) -> str:
         """For a valid configuration. Empty unless it would start to compact existing topics."""

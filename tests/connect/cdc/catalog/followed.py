@@ -52,6 +52,13 @@ class Followed:
         listed = tables and [(self.schema, table) for table in tables]
         return source_config(url, self.name, "test", listed, scope=scope) | {name.replace("_", "."): text for name, text in more.items()}
 
+    def plain_config(self):
+        """That of a connector without a catalog."""
+        address = {"database.hostname": "127.0.0.1", "database.port": str(self.server.port), "database.user": self.server.user}
+        postgres = {"database.dbname": self.name, "slot.name": self.name}
+        mysql = {"database.include.list": self.name, "database.server.id": "99"}
+        return {"connector.class": self.connector_class, "topic.prefix": self.name, **address, **(postgres if self.is_postgres else mysql)}
+
     def check(self, **options):
         status, body = self.worker(f"POST /connector-plugins/{self.connector_class}/config/check", self.config(**options))
         assert status == 200, body

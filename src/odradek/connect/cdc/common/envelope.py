@@ -93,6 +93,9 @@ class EventField(NamedTuple):
 class ChangeEvents:
     """Builds the records of one version of a table."""
 
+    # The columns whose fields are optional only because an old row can lack them.
+    not_null_columns: Collection[str] = ()
+
     def __init__(
         self, settings: CdcSettings, selection: Selection, layout: Layout, source_schema: Schema, headers: Sequence[ConnectHeader]
     ) -> None:

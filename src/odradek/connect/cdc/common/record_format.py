@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, TypeVar, final
 from uuid import uuid4
 
+from odradek.connect.cdc.common.creation_check import CreationCheck
 from odradek.connect.cdc.common.settings import CdcSettings
 from odradek.connect.data import debezium_types as debezium
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
@@ -41,8 +42,6 @@ class CdcSource(SourceConnector[S]):
 
     captures_tables = True
     capture: Capture
-    # The worker sets it if the value converter writes no schemas, so that a required field can be null.
-    is_schemaless: bool = False
     # The worker sets it. A source awaits it as soon as it has excluded its previous task. It raises PreviousTaskActive.
     confirm_offsets: Callable[[], Awaitable[None]] | None = None
     # The worker sets it too. The promotion of the Kafka cluster's standby can rewind the stored offsets.
@@ -51,6 +50,11 @@ class CdcSource(SourceConnector[S]):
     @classmethod
     def producer_defaults(cls, settings: S) -> Mapping[str, str]:
         return _CHUNK_PRODUCER_DEFAULTS if settings.snapshot_while_streaming else {}
+
+    @classmethod
+    async def check_creation(cls, settings: S) -> CreationCheck:
+        """It changes nothing. It blocks, so the worker calls it in a separate thread."""
+        raise NotImplementedError
 
     @staticmethod
     def is_from_debezium(offset: SourceOffset) -> bool:

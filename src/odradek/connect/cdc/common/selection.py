@@ -66,6 +66,7 @@ class Selection:
         self._keys = [_key_rule(rule) for rule in settings.message_key_columns.split(";") if rule.strip()]
         masked = (*settings.column_masks.values(), *settings.column_hashes.values(), *settings.column_truncations.values())
         hidden = [*settings.column_exclude_list, *(one for patterns in masked for one in patterns.split(","))]
+        self.hides_columns = bool(hidden or settings.column_include_list)
         self.hides_data = bool(hidden or excluded or settings.table_exclude_list)
         # The tables that column exclusions and masks name without a wildcard.
         self.tables_with_rules = [Table(0, found[1], found[2]) for one in hidden if (found := _PLAIN_TABLE.match(one.strip()))]
@@ -136,6 +137,12 @@ class Selection:
     def hides(self, lineage: Sequence[Table], column: str) -> bool:
         """Whether the column is excluded or masked."""
         return not self.has_column(lineage, column) or self.mask(lineage, column) is not None
+
+    def revealed_inputs(self, lineage: Sequence[Table], column: str, inputs: Iterable[str]) -> list[str]:
+        """The hidden columns from which a generated column is computed, unless `column.publish.list` approves it."""
+        if _matches(self._approved_columns, lineage, column) or self.mask(lineage, column) is not None:
+            return []
+        return [name for name in inputs if self.hides(lineage, name)]
 
     def key_columns(self, lineage: Sequence[Table], columns: Iterable[str]) -> list[str]:
         """The columns that `message.key.columns` selects, in the order of that setting."""

@@ -115,9 +115,9 @@ class CdcSettings(ExactSourceSettings, TlsSettings):
         default="fail", one_of=("fail", "warn", "skip"),
     )  # fmt: skip
     zero_substitutes: bool = setting(
-        "Publish MySQL's zero dates as the epoch or null, as Debezium does. With table.catalog, publish zero instead of null for "
-        "[such a value](reference/cdc.md#substituted-values) in a NOT NULL column. "
-        "Without schemas, publish zero instead of null for [the columns that a delete lacks](reference/cdc.md#the-row-of-a-delete).",
+        "As in Debezium, publish MySQL's zero dates as the epoch or null, and zero for the NOT NULL "
+        "[columns that a delete lacks](reference/cdc.md#the-row-of-a-delete), whose fields are then required. "
+        "With table.catalog, also for their [substituted values](reference/cdc.md#substituted-values).",
         default=False,
     )
     schema_name_adjustment_mode: str = setting("How to make schema names valid in Avro.", default="none", one_of=_ADJUSTMENTS)
@@ -174,6 +174,11 @@ class CdcSettings(ExactSourceSettings, TlsSettings):
     def schema_filter(self) -> tuple[tuple[str, ...], tuple[str, ...]]:
         """The patterns of the schemas to capture, and of those to skip."""
         raise NotImplementedError
+
+    @property
+    def other_topics(self) -> list[str]:
+        """The topics that only this kind of database has."""
+        return []
 
     @property
     def signal_table(self) -> tuple[str, str] | None:

@@ -1,4 +1,4 @@
-"""Checks with queries whether a source with `table.catalog=true` can capture a database. Every call blocks."""
+"""Checks with queries whether a source can capture a database. Every call blocks."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import Final
 
 from odradek.changes.source_config import pattern_name
 from odradek.connect.cdc.common.column_rules import TableColumns, column_rule_problems, column_rule_warnings, generated_column_warnings
+from odradek.connect.cdc.common.creation_check import CreationCheck
 from odradek.connect.cdc.common.selection import Selection
 from odradek.connect.cdc.mysql.server import Server, pymysql
 from odradek.connect.cdc.mysql.server_checks import check_binlog, needed_settings, omits_replicated_changes
@@ -27,7 +28,27 @@ _AZURE_VARIABLE: Final = "aad_auth_only"
 _GRANT: Final = re.compile(r"GRANT (.+?) ON (\S+) TO ")
 
 
+def check_creation(settings: MySqlSettings) -> CreationCheck:
+    """The privileges for the binlog, which every connector that streams needs."""
+    server, selection = Server(settings), Selection(settings)
+    try:
+        tables = [table for table in server.tables() if selection.target([table]) is not None]
+        variables, account = server.variables(), _account(server)
+        denials = list(_position_problems(server, variables, account))
+        if settings.snapshot_mode.lower() != "initial_only":
+            denials += _grant_problems(server, variables, account, has_keyless_tables=False)
+    except pymysql.MySQLError, OSError, ConnectError:
+        return CreationCheck()
+    return CreationCheck(tables, denials)
+
+
+def _account(server: Server) -> str:
+    user, _, host = server.query("SELECT CURRENT_USER()")[0][0].rpartition("@")
+    return "@".join("'" + part.replace("'", "''") + "'" for part in (user, host))
+
+
 def check_prerequisites(settings: MySqlSettings) -> Prerequisites:
+    """Everything that a source with `table.catalog=true` needs."""
     server = Server(settings)
     try:
         return _check(server, settings)
@@ -39,8 +60,7 @@ def _check(server: Server, settings: MySqlSettings) -> Prerequisites:
     variables, selection = server.variables(), Selection(settings)
     tables = [table for table in server.tables() if selection.target([table]) is not None]
     traits = TableTraits(server, selection, tables)
-    user, _, host = server.query("SELECT CURRENT_USER()")[0][0].rpartition("@")
-    account = "@".join("'" + part.replace("'", "''") + "'" for part in (user, host))
+    account = _account(server)
     problems = list(_server_problems(server, variables, tables, account))
     problems += _grant_problems(server, variables, account, has_keyless_tables=not all(map(traits.has_key, tables)))
     databases = [name for (name,) in server.query("SHOW DATABASES")]
@@ -105,16 +125,25 @@ def _server_problems(server: Server, variables: Mapping[str, str], tables: Seque
     if variables.get("log_bin") != "ON":
         return
     try:
-        check_binlog(server, tables)
+        denials = list(_position_problems(server, variables, account))
+        yield from denials
+        if not denials:
+            check_binlog(server, tables)
     except ConnectError as error:
         yield Obstacle(str(error), "Capture another server if this one cannot be changed")
+    if omits_replicated_changes(server, variables):
+        remedy = "Connect to the primary, or add log_slave_updates to the server's configuration and restart it"
+        yield Obstacle("the server is a replica that does not log replicated changes", remedy)
+
+
+def _position_problems(server: Server, variables: Mapping[str, str], account: str) -> Iterator[Obstacle]:
+    try:
+        if variables.get("log_bin") == "ON":
+            server.binlog_status()
     except pymysql.OperationalError as error:
         if error.args[0] != _ACCESS_DENIED:
             raise
         yield _position_denied(account)
-    if omits_replicated_changes(server, variables):
-        remedy = "Connect to the primary, or add log_slave_updates to the server's configuration and restart it"
-        yield Obstacle("the server is a replica that does not log replicated changes", remedy)
 
 
 def _position_denied(account: str) -> Obstacle:

@@ -103,6 +103,5 @@ class Records:
     def heartbeat(self, now_ms: int) -> ConnectRecord:
         """A record whose only purpose is to carry an offset."""
         settings = self._settings
-        topic = topic_name(f"{settings.topic_heartbeat_prefix}{settings.topic_delimiter}{settings.topic_prefix}")
         key = {"serverName": settings.topic_prefix}
-        return ConnectRecord(topic, {"ts_ms": now_ms}, key, key_schema=_HEARTBEAT_KEY, value_schema=_HEARTBEAT)
+        return ConnectRecord(settings.heartbeat_topic, {"ts_ms": now_ms}, key, key_schema=_HEARTBEAT_KEY, value_schema=_HEARTBEAT)

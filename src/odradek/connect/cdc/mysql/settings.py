@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import ClassVar, Final
 
 from odradek.changes.source_config import MYSQL
+from odradek.connect.cdc.common.envelope import topic_name
 from odradek.connect.cdc.common.settings import CdcSettings
 from odradek.connect.plugin.compatibility import Unsupported, each
 from odradek.connect.plugin.settings import Password, setting
@@ -92,6 +93,16 @@ class MySqlSettings(CdcSettings):
     def has_strict_dates(self) -> bool:
         """Whether a zero date is a value that its type cannot hold, instead of the epoch or null."""
         return self.table_catalog or not self.zero_substitutes
+
+    @property
+    def heartbeat_topic(self) -> str:
+        return topic_name(f"{self.topic_heartbeat_prefix}{self.topic_delimiter}{self.topic_prefix}")
+
+    @property
+    def other_topics(self) -> list[str]:
+        """Those of DDL statements and of regular heartbeats."""
+        topics = [topic_name(self.topic_prefix)] if self.include_schema_changes else []
+        return [*topics, self.heartbeat_topic] if self.heartbeat_interval_ms else topics
 
 
 IGNORED: Final[Mapping[str, str]] = {

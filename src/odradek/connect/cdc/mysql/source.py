@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, TypeVar, final
 
 from odradek.base.errors import Misuse, SettingError
 from odradek.base.install_hint import install_command
+from odradek.connect.cdc.common.creation_check import CreationCheck
 from odradek.connect.cdc.common.envelope import UnconvertibleValue
 from odradek.connect.cdc.common.gaps import HISTORY, Gap
 from odradek.connect.cdc.common.incremental import IncrementalSnapshot, KeyRange
@@ -31,7 +32,7 @@ from odradek.connect.cdc.common.transactions import Transaction
 from odradek.connect.cdc.mysql.capture import MySqlCapture
 from odradek.connect.cdc.mysql.chunks import MySqlChunks
 from odradek.connect.cdc.mysql.position import Position
-from odradek.connect.cdc.mysql.prerequisites import check_prerequisites
+from odradek.connect.cdc.mysql.prerequisites import check_creation, check_prerequisites
 from odradek.connect.cdc.mysql.records import Records
 from odradek.connect.cdc.mysql.secret_moves import follow_statement
 from odradek.connect.cdc.mysql.server import Definition, Server, pymysql
@@ -122,6 +123,10 @@ class MySqlChanges(CdcSource[MySqlSettings]):
     async def check_prerequisites(cls, settings: MySqlSettings) -> Prerequisites:
         """It changes nothing. It blocks, so the worker calls it in a separate thread."""
         return check_prerequisites(settings)
+
+    @classmethod
+    async def check_creation(cls, settings: MySqlSettings) -> CreationCheck:
+        return check_creation(settings)
 
     async def open(self) -> None:
         """Check the server, and determine where to start."""

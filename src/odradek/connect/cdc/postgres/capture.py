@@ -21,6 +21,7 @@ from odradek.connect.cdc.postgres.envelope import TableSource
 from odradek.connect.cdc.postgres.large_values import LargeValues
 from odradek.connect.cdc.postgres.offsets import lsn_text
 from odradek.connect.cdc.postgres.publication import Publication
+from odradek.connect.cdc.postgres.replica_identity import LISTED_TABLES_MAX
 from odradek.connect.cdc.postgres.replication import Replication
 from odradek.connect.cdc.postgres.settings import ChangesSettings
 from odradek.connect.cdc.postgres.shapes import Shapes
@@ -90,6 +91,7 @@ class PostgresCapture(Capture):
         # A key's schema lists its enum values, but the stream does not announce a new one. A new table can need the companion.
         self.must_reconnect = False
         self._key_labels: set[str] = set()
+        self._omitted_columns: list[str] = []
         self._tables_by_id: dict[int, Table] = {}
         # The OIDs of the partitions whose first transaction has been streamed, with their tables.
         self._new_partitions: list[tuple[Table, int]] = []
@@ -110,13 +112,23 @@ class PostgresCapture(Capture):
     @property
     def warnings(self) -> Sequence[str]:
         """A catalog has the problem of each table instead."""
-        return () if self.settings.table_catalog else self._publication.warnings
+        return () if self.settings.table_catalog else [*self._publication.warnings, *self._omitted_columns]
 
     def _with_omissions(self, shape: Shape, captured: CapturedTable) -> Shape:
         if any(table.id in self._publication.incomplete for table in captured.insert_only):
             problem = "its updates and deletes are not captured: add a primary key, or set REPLICA IDENTITY FULL"
             return shape._replace(problem=problem, is_incomplete=True)
         return shape
+
+    def _note_omitted_columns(self, tables: Sequence[CapturedTable], shapes: Sequence[Shape]) -> None:
+        """A migration can add a generated column that `create` would have rejected."""
+        suspects = {shape.table for shape in shapes if shape.unlogged}
+        omissions = []
+        if suspects:
+            own = [captured for captured in tables if captured.table in suspects]
+            sends_stored = self._publication.sends_generated_columns()
+            omissions = self._tables.omitted_columns(self._replication.connection, own, sends_stored=sends_stored)
+        self._omitted_columns = list(map(str, omissions[:LISTED_TABLES_MAX]))
 
     def shapes(self) -> list[Shape]:
         captured = self._chunks.captured()
@@ -134,6 +146,10 @@ class PostgresCapture(Capture):
         else:
             found = [self._with_omissions(shapes.of(one), one) for one in captured if not self.selection.is_signal_table(one.table)]
             found = list(map(shapes.with_dropped_count, found))
+            if self.settings.has_generated_columns:
+                self._note_omitted_columns(captured, found)
+                # Snapshots have the same columns as changes, so a comparison can include all.
+                found = [shape._replace(unlogged=()) for shape in found]
         self.must_reconnect |= self.settings.topic_repair and shapes.key_labels != self._key_labels
         self._key_labels = shapes.key_labels
         if set("cud") <= set(self._publication.definition().operations):

@@ -21,7 +21,7 @@ from odradek.connect.data.database_table import Table
 from odradek.connect.data.debezium_types import ENUM
 from odradek.connect.data.losses import Loss, count_loss
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
-from odradek.connect.data.schema import INT64, OPTIONAL_STRING, STRING, Schema, replace_schema
+from odradek.connect.data.schema import INT64, OPTIONAL_STRING, STRING, replace_schema
 from odradek.connect.databases.postgres.column_types import ColumnType, TableColumn
 
 log = logging.getLogger("odradek.connect")
@@ -95,9 +95,11 @@ class TableRecords(ChangeEvents):
         """Raises ConnectError if a mask cannot be applied."""
         self._selection, self._readers, self.layout = selection, readers, layout
         catalog = layout.catalog if settings.is_debezium else {}
-        self._not_null = [name for name in layout.columns if name in catalog and not catalog[name].is_nullable]
-        if settings.has_null_substitutes:
-            self._not_null = [name for name in self._not_null if name in layout.record_key or layout.columns[name].name not in _ODD_TYPES]
+        not_null = [name for name in layout.columns if name in catalog and not catalog[name].is_nullable]
+        # `before` has the type of `after`, and the WAL can have only the key of a deleted row. A change of the replica identity must not
+        # change the schema, because a registry rejects a field that becomes required.
+        key_columns = selection.key_columns(layout.lineage, layout.columns) or layout.record_key
+        self._required = [name for name in not_null if settings.zero_substitutes or name in key_columns]
         columns, fillers = {}, {}
         self._enum_arrays: list[int] = []
         omits_unknown = settings.is_debezium and settings.include_unknown_datatypes is False
@@ -106,10 +108,10 @@ class TableRecords(ChangeEvents):
             if settings.is_debezium and not layout.has_null_labels and schema.items and schema.items.name == ENUM.name:
                 schema = replace_schema(schema, items=replace_schema(schema.items, is_optional=False))
                 self._enum_arrays.append(position)
-            is_required = name in self._not_null if name in catalog else name in layout.primary_key
+            is_required = name in self._required if name in catalog else name in layout.primary_key
             default = default_value(catalog[name], kind, reader) if name in catalog else None
             schema = replace_schema(schema, is_optional=schema.is_optional or not is_required, default=default)
-            if name in self._not_null:
+            if name in self._required:
                 fillers[position] = zero_value(kind, reader) if default is None else default
             columns[name] = Column(
                 schema, read, kind.name in ("text", "varchar", "bpchar", "citext"), kind.length_max, omits_unknown and kind.is_unknown
@@ -121,6 +123,7 @@ class TableRecords(ChangeEvents):
         source = TableSource(settings, layout.target)
         super().__init__(settings, selection, shared, source.schema, headers)
         self.source = source.at
+        self.not_null_columns = [name for name in not_null if name not in self._required and layout.columns[name].name not in _ODD_TYPES]
         # Set while the unchanged values of a row are in neither the WAL nor the table, so that a later event replaces the row.
         self.is_superseded = False
         # Whether its events keep UNCHANGED, until they are completed with the row's earlier values.
@@ -144,7 +147,7 @@ class TableRecords(ChangeEvents):
 
     def accepting(self, row: Values) -> TableRecords:
         """A builder whose schema allows the nulls of a whole row, which may be older than a NOT NULL constraint."""
-        if not (nulls := [name for name in self._not_null if row[self.positions[name]] is None]):
+        if not (nulls := [name for name in self._required if row[self.positions[name]] is None]):
             return self
         catalog = {name: one._replace(is_nullable=True) if name in nulls else one for name, one in self.layout.catalog.items()}
         return TableRecords(self._settings, self._selection, self._readers, self._headers, self.layout._replace(catalog=catalog))
@@ -152,19 +155,12 @@ class TableRecords(ChangeEvents):
     @cached_property
     def without_key_defaults(self) -> TableRecords:
         """A builder for a delete whose key is not in the WAL. Converters would replace the null with the default, another row's key."""
-        positions = {one.position for one in self._keys if one.schema.default is not None}
+        positions = {one.position for one in self._keys if one.schema.default is not None or not self._settings.zero_substitutes}
         catalog = {
             name: one._replace(is_nullable=True, default=None) if self.positions.get(name) in positions else one
             for name, one in self.layout.catalog.items()
         }
         return TableRecords(self._settings, self._selection, self._readers, self._headers, self.layout._replace(catalog=catalog))
-
-    @cached_property
-    def partial_row_schema(self) -> Schema:
-        """The schema of an event whose old row has null for the columns that are not in the WAL. A registry would reject it."""
-        catalog = {name: column._replace(is_nullable=True, default=None) for name, column in self.layout.catalog.items()}
-        layout = self.layout._replace(catalog=catalog, has_null_labels=True)
-        return TableRecords(self._settings, self._selection, self._readers, self._headers, layout).schema
 
     def _source_type(self, field: EventField) -> str:
         name, kind = list(self.layout.columns.items())[field.position]
@@ -191,11 +187,11 @@ class TableRecords(ChangeEvents):
         return self.empty_value(field.name)
 
     def empty_value(self, field_name: str) -> Any:
-        """Null, unless the column is NOT NULL."""
+        """Null, unless the field is required."""
         return self._fillers.get(field_name)
 
     def fill_required(self, before: dict[str, Any]) -> None:
-        """Complete an old row that has only its replica identity with defaults or zeros, as Debezium does."""
+        """With `zero.substitutes`, complete an old row that has only its replica identity with defaults or zeros, as Debezium does."""
         before.update({name: filler for name, filler in self._fillers.items() if before[name] is None})
 
     def _value(self, field: EventField, text: Any) -> Any:

@@ -41,6 +41,8 @@ _SERVER: Final = """
         (SELECT count(*) FROM pg_stat_replication WHERE pid NOT IN (
             SELECT active_pid FROM pg_replication_slots WHERE slot_name = %(slot)s AND active)) AS senders,
         EXISTS (SELECT FROM pg_publication WHERE pubname = %(publication)s) AS has_publication,
+        EXISTS (SELECT FROM pg_publication p WHERE pubname = %(publication)s AND to_jsonb(p) ->> 'pubviaroot' = 'true') AS is_via_root,
+        EXISTS (SELECT FROM pg_publication p WHERE pubname = %(publication)s AND to_jsonb(p) ->> 'pubgencols' = 's') AS sends_generated,
         EXISTS (SELECT FROM pg_publication WHERE pubname = %(publication)s AND pubinsert AND pubupdate AND pubdelete) AS has_all_operations
     FROM pg_roles r WHERE rolname = current_user"""
 _RESTART: Final = "and restart the server"
@@ -65,8 +67,12 @@ def check_prerequisites(settings: ChangesSettings) -> Prerequisites:
         return Prerequisites([Obstacle(f"PostgreSQL at {server} cannot be queried: {reason_of(error)}", CONNECTION_REMEDY)])
 
 
+def server_facts(connection: Connection, settings: ChangesSettings) -> Any:
+    return connection.exec_driver_sql(_SERVER, {"slot": settings.slot_name, "publication": settings.publication_name}).one()
+
+
 def _check(connection: Connection, settings: ChangesSettings) -> Prerequisites:
-    server = connection.exec_driver_sql(_SERVER, {"slot": settings.slot_name, "publication": settings.publication_name}).one()
+    server = server_facts(connection, settings)
     if server.version < _VERSION_MIN:
         return Prerequisites([Obstacle(f"the server is PostgreSQL {server.version}", f"Upgrade it to PostgreSQL {_VERSION_MIN} or later")])
     connection.exec_driver_sql("SET jit = off")
@@ -129,7 +135,6 @@ def _effects(server: Any, settings: ChangesSettings) -> Iterator[Obstacle]:
 
 
 def _server_problems(server: Any) -> Iterator[Obstacle]:
-    user = quoted(server.user_name)
     if server.wal_level != "logical":
         remedy = f"Run ALTER SYSTEM SET wal_level = logical; {_RESTART}. On Amazon RDS, set rds.logical_replication to 1"
         yield Obstacle(f"wal_level is {server.wal_level}, but must be logical", remedy)
@@ -139,15 +144,20 @@ def _server_problems(server: Any) -> Iterator[Obstacle]:
     if server.senders >= server.senders_max:
         remedy = f"Run ALTER SYSTEM SET max_wal_senders = {server.senders + 5}; {_RESTART}"
         yield Obstacle(f"all {server.senders_max} WAL senders are in use", remedy)
-    if not server.may_replicate:
-        remedy = f"Run ALTER ROLE {user} REPLICATION; or on Amazon RDS, GRANT rds_replication TO {user};"
-        yield Obstacle(f"the user {server.user_name} lacks the REPLICATION attribute", remedy)
     if server.is_standby and server.version < _STANDBY_VERSION_MIN:
         yield Obstacle(f"the server is a standby, which needs PostgreSQL {_STANDBY_VERSION_MIN} for a source", "Connect to the primary")
     elif server.is_standby and not server.has_publication:
         yield Obstacle(
             "the server is a standby, which cannot create a publication", "Connect to the primary, or use an existing publication"
         )
-    if not (server.may_create or server.has_publication):
+    yield from privilege_problems(server, creates_publication=not server.has_publication)
+
+
+def privilege_problems(server: Any, *, creates_publication: bool) -> Iterator[Obstacle]:
+    user = quoted(server.user_name)
+    if not server.may_replicate:
+        remedy = f"Run ALTER ROLE {user} REPLICATION; or on Amazon RDS, GRANT rds_replication TO {user};"
+        yield Obstacle(f"the user {server.user_name} lacks the REPLICATION attribute", remedy)
+    if creates_publication and not server.may_create:
         remedy = f"Run GRANT CREATE ON DATABASE {quoted(server.database)} TO {user};"
         yield Obstacle(f"the user {server.user_name} may not create a publication", remedy)

@@ -109,6 +109,9 @@ class Publication:
         """Whether an existing publication reports the changes of a partition as those of its partitioned table."""
         return bool(self._run("SELECT 1 FROM pg_publication p WHERE pubname = %s AND to_jsonb(p) ->> 'pubviaroot' = 'true'", self._name))
 
+    def sends_generated_columns(self) -> bool:
+        return bool(self._run("SELECT 1 FROM pg_publication p WHERE pubname = %s AND to_jsonb(p) ->> 'pubgencols' = 's'", self._name))
+
     def definition(self) -> Definition:
         """The ID is empty if the publication does not exist."""
         sql = "SELECT oid::text, xmin::text, to_jsonb(p) FROM pg_publication p WHERE pubname = %s"
@@ -136,7 +139,9 @@ class Publication:
         if not current.id:
             self._members.create(tables)
             return
-        self._members.publish_generated_columns()
+        # Connectors without a catalog can share a publication, and the records of the others must not change.
+        if self._settings.table_catalog:
+            self._members.publish_generated_columns()
         self._members.withdraw_harmful()
         self._members.withdraw_uncaptured(tables)
         completed = self._members.add(tables, is_starting=True)

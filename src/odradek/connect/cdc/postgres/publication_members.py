@@ -28,7 +28,7 @@ START_LOCK_WAIT_MS: Final = 60_000
 STREAMING_LOCK_WAIT_MS: Final = 1_500
 _PARTITIONED_TABLES_VERSION: Final = 13
 _LOCK_NOT_AVAILABLE: Final = "55P03"
-_INSUFFICIENT_PRIVILEGE: Final = "42501"
+INSUFFICIENT_PRIVILEGE: Final = "42501"
 # Future partitions inherit a primary key, but no other replica identity.
 _PASSES_ON_KEY: Final = "SELECT 1 FROM pg_index WHERE indrelid = %s AND indisprimary AND indisvalid AND indimmediate"
 _MEMBERS: Final = """
@@ -83,7 +83,7 @@ class Members:
         try:
             self._execute([*pair.create_main(is_via_root=is_via_root), *companion])
         except sqlalchemy.exc.DBAPIError as error:
-            if getattr(error.orig, "sqlstate", None) != _INSUFFICIENT_PRIVILEGE:
+            if getattr(error.orig, "sqlstate", None) != INSUFFICIENT_PRIVILEGE:
                 raise
             raise ConnectError(f"the publication {pair.main} cannot be created: {reason_of(error)}. {self._creation_remedy()}") from error
         self.publish_generated_columns()
@@ -145,7 +145,7 @@ class Members:
 
     def publish_generated_columns(self) -> None:
         """PostgreSQL 18 can send stored generated columns, and rejects updates if the replica identity has one that it does not send."""
-        if not self._settings.table_catalog or self._replication.version < GENERATED_COLUMNS_VERSION:
+        if not requests_generated_columns(self._settings, self._selection, self._replication.version):
             return
         if self.mode != "disabled" and self.is_managed() and not self._replication.is_standby():
             names = self._run(_WITHOUT_GENERATED, self._pair.main, self._pair.companion)
@@ -271,6 +271,12 @@ class Members:
                 self._run("ROLLBACK")
             raise
         self._run("COMMIT")
+
+
+def requests_generated_columns(settings: ChangesSettings, selection: Selection, version: int) -> bool:
+    """Whether the connector's own publications send stored generated columns. Only a catalog notices one that reveals a hidden column."""
+    is_safe = settings.table_catalog or not selection.hides_columns
+    return version >= GENERATED_COLUMNS_VERSION and settings.has_generated_columns and is_safe
 
 
 def _addition(publication: str, table: Table) -> str:

@@ -64,6 +64,9 @@ class ChangesSettings(CdcSettings):
     publish_via_partition_root: bool = setting(
         "Publish the rows of a partition to the topic of its partitioned table, even if the partition is captured too.", default=False
     )
+    column_include_generated: bool = setting(
+        "With topic.repair, publish [generated columns](reference/cdc.md#generated-columns) that the WAL would lack.", default=True
+    )
     schema_include_list: tuple[str, ...] = setting("Regular expressions for the schemas to capture; all if empty.", default=())
     schema_exclude_list: tuple[str, ...] = setting("Regular expressions for the schemas to skip.", default=())
     snapshot_mode: str = setting(
@@ -131,6 +134,11 @@ class ChangesSettings(CdcSettings):
         if self.database_hostaddr and not _has_ip_addresses(self.database_hostaddr, 1 + len(others)):
             return {"database.hostaddr": "database.hostaddr must have one numeric IP address for each host, separated by commas"}
         return {}
+
+    @property
+    def has_generated_columns(self) -> bool:
+        """Whether the connector publishes them. A computed value needs the complete large values that `topic.repair` provides."""
+        return self.table_catalog or (self.topic_repair and self.column_include_generated)
 
     @property
     def uses_existing_publication(self) -> bool:

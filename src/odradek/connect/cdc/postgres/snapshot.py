@@ -67,7 +67,7 @@ def snapshot_batches(
             layout = tables.snapshot_layout(connection, table, has_generated=settings.is_debezium and not settings.topic_repair)
             published = (name for name in layout.columns if tables.selection.has_column(layout.lineage, name))
             generated = ", ".join(name for name in published if not table.streams(layout.catalog[name]))
-            if generated and not settings.table_catalog:
+            if generated and not settings.has_generated_columns:
                 log.warning(
                     "generated columns are only in the snapshot",
                     extra={

@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, TypeVar, final
 from odradek.base.errors import Misuse, SettingError
 from odradek.base.install_hint import install_command
 from odradek.base.json_value import JsonObject
+from odradek.connect.cdc.common.creation_check import CreationCheck
 from odradek.connect.cdc.common.gaps import HISTORY, Gap
 from odradek.connect.cdc.common.incremental import IncrementalSnapshot
 from odradek.connect.cdc.common.notifications import INITIAL, notify
@@ -30,6 +31,7 @@ from odradek.connect.cdc.common.selection import InvalidSelection, Selection
 from odradek.connect.cdc.common.signal_topic import SignalTopic
 from odradek.connect.cdc.postgres.capture import PostgresCapture
 from odradek.connect.cdc.postgres.chunks import PostgresChunks
+from odradek.connect.cdc.postgres.creation_check import check_creation
 from odradek.connect.cdc.postgres.current_rows import CurrentRows
 from odradek.connect.cdc.postgres.envelope import TableRecords
 from odradek.connect.cdc.postgres.history import ServerHistory, check_slot_position, reached_lsn
@@ -148,6 +150,10 @@ class PostgresChanges(CdcSource[ChangesSettings]):
     async def check_prerequisites(cls, settings: ChangesSettings) -> Prerequisites:
         """It changes nothing. It blocks, so the worker calls it in a separate thread."""
         return check_prerequisites(settings)
+
+    @classmethod
+    async def check_creation(cls, settings: ChangesSettings) -> CreationCheck:
+        return check_creation(settings)
 
     @classmethod
     async def remove_from_database(cls, settings: ChangesSettings) -> None:
@@ -477,7 +483,6 @@ class PostgresChanges(CdcSource[ChangesSettings]):
             self._builder_of,
             rows,
             self.capture,
-            is_schemaless=self.is_schemaless,
         )
         if replication.should_enable_failover():
             # A hosted service may not allow it. The slot then works as any other.

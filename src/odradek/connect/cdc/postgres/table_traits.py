@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final, final
 
 from odradek.connect.cdc.postgres.generated import GeneratedColumn, generated_columns
@@ -74,21 +74,26 @@ class TableTraits:
     def obstacle(self, captured: CapturedTable) -> Obstacle | None:
         return self.access_obstacle(captured.table) or self.definition_obstacle(captured)
 
-    def access_obstacle(self, table: Table) -> Obstacle | None:
-        """Why the connector's user cannot read all rows."""
+    def access_obstacle(self, table: Table, is_read: Callable[[str], bool] = lambda _: True) -> Obstacle | None:
+        """Why the connector's user cannot read all rows. `is_read` takes a column's name."""
         if (traits := self._traits.get(table.id)) is None:
             return None
         user = quoted(traits.user_name)
         if not traits.has_usage:
             remedy = f"Run GRANT USAGE ON SCHEMA {quoted(table.schema)} TO {user}; GRANT SELECT ON {_name(table)} TO {user};"
             return Obstacle("the connector's user may not use its schema", remedy)
-        if needed := [name for name in traits.denied_columns or () if self._selection.needs_privilege([table], name)]:
+        if needed := [name for name in traits.denied_columns or () if self._selection.needs_privilege([table], name) and is_read(name)]:
             columns = "" if needed == traits.denied_columns else f" ({', '.join(map(quoted, needed))})"
             return Obstacle("the connector's user may not select from it", f"Run GRANT SELECT{columns} ON {_name(table)} TO {user};")
         if table in self._filtered:
             policy = f"CREATE POLICY odradek ON {_name(table)} FOR SELECT TO {user} USING (true);"
             return Obstacle("row-level security can hide rows from the connector's user", f"Run ALTER ROLE {user} BYPASSRLS; or {policy}")
         return None
+
+    def can_join_publication(self, captured: CapturedTable) -> bool:
+        """Whether the publication lacks the table or one of its partitions. An unlogged table cannot be published."""
+        unpublished = [leaf.id for leaf, *_ in captured.lineages if leaf.id not in captured.published]
+        return any(not self._traits[leaf_id].is_unlogged for leaf_id in unpublished if leaf_id in self._traits)
 
     def ownership_obstacle(self, captured: CapturedTable) -> Obstacle | None:
         """Why the connector's user cannot add the table or its partitions to a publication."""

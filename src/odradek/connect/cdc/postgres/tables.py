@@ -22,6 +22,7 @@ from odradek.connect.data.database_table import Table
 from odradek.connect.databases.postgres.column_types import TableColumn, TypeCatalog, table_columns
 from odradek.connect.databases.postgres.text_format import identifier, oid_array, without_placeholders
 from odradek.connect.plugin.errors import ConnectError
+from odradek.connect.plugin.prerequisites import Obstacle
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
@@ -201,7 +202,8 @@ class Tables:
         """The columns that changes have, and with `has_generated` the generated ones. Raises ConnectError if changes lack the key."""
         table = captured.table
         catalog = {one.name: one for one in table_columns(connection, table.id)}
-        computed = {column.name for column in self._computed(connection, table, catalog)}
+        unlisted = [name for name in catalog if not captured.lists(name)]
+        computed = {column.name for column in self._computed(connection, table, captured.lineage, catalog, unlisted)}
         columns = {
             one.name: self._types.resolve(connection, one.type_id, one.modifier, one.dimensions)
             for one in catalog.values()
@@ -241,11 +243,47 @@ class Tables:
         secrets = {name for version in versions for name in (*version.excluded, *guard.check(version).columns)}
         return not secrets.isdisjoint(map(str.lower, columns))
 
-    def _computed(self, connection: Connection, table: Table, catalog: Mapping[str, TableColumn]) -> list[GeneratedColumn]:
-        """The generated columns whose values the connector adds to each change."""
-        if not (self._settings.table_catalog and any(column.is_generated for column in catalog.values())):
+    def _computed(
+        self, connection: Connection, table: Table, lineage: Sequence[Table], catalog: Mapping[str, TableColumn], unlisted: Collection[str]
+    ) -> list[GeneratedColumn]:
+        """The generated columns whose values the connector adds to each change. The publication's column list omits the `unlisted` ones."""
+        if not (self._settings.has_generated_columns and any(column.is_generated for column in catalog.values())):
             return []
-        return [column for column in generated_columns(connection, [table.id], with_expressions=True) if column.is_computable]
+        columns = generated_columns(connection, [table.id], with_expressions=True)
+        if self._settings.table_catalog:
+            # The guard of the selection follows the excluded columns.
+            return [column for column in columns if column.is_computable]
+        wanted = [column for column in columns if column.name not in unlisted and self.selection.has_column(lineage, column.name)]
+        return [column for column in wanted if self._is_computed(lineage, column)]
+
+    def _is_computed(self, lineage: Sequence[Table], column: GeneratedColumn) -> bool:
+        is_safe = not self.selection.revealed_inputs(lineage, column.name, column.inputs)
+        return self._settings.has_generated_columns and column.is_computable and is_safe
+
+    def omitted_columns(self, connection: Connection, tables: Sequence[CapturedTable], *, sends_stored: bool) -> list[Obstacle]:
+        """The selected generated columns that changes lack without a catalog. `sends_stored` is true if the publication sends those."""
+        by_id = {captured.table.id: captured for captured in tables}
+        omissions = []
+        for column in generated_columns(connection, by_id, with_expressions=False):
+            captured = by_id[column.table_id]
+            is_sent = sends_stored and not column.is_virtual
+            # The author of a column list has chosen the columns.
+            has_column_list = any(published.has_column_list for published in captured.published.values())
+            is_wanted = self.selection.has_column(captured.lineage, column.name) and not has_column_list
+            if is_wanted and not is_sent and not self._is_computed(captured.lineage, column):
+                omissions.append(self._omission(captured, column))
+        return omissions
+
+    def _omission(self, captured: CapturedTable, column: GeneratedColumn) -> Obstacle:
+        problem = f"the changes of {captured.table} lack the generated column {column.name}"
+        remedy = f"Add {captured.table}.{column.name} to column.exclude.list"
+        if revealed := self.selection.revealed_inputs(captured.lineage, column.name, column.inputs):
+            return Obstacle(f"{problem}, because it could reveal {', '.join(revealed)}", f"{remedy} or to column.publish.list")
+        if column.is_computable:
+            return Obstacle(problem, f"{remedy}, or set topic.repair=true and column.include.generated=true")
+        if not column.is_virtual:
+            remedy += ", or set publish_generated_columns = stored on the publications in PostgreSQL 18"
+        return Obstacle(f"{problem}, because it has a user-defined function, type or collation", remedy)
 
     def _record_key(
         self, connection: Connection, table: Table, key: Sequence[str], current: Sequence[str], logged: Iterable[str]
@@ -308,7 +346,7 @@ class Tables:
         record_key = self._record_key(connection, target, key, current, columns)
         computed = [
             column
-            for column in self._computed(connection, target, catalog)
+            for column in self._computed(connection, target, lineage, catalog, unlisted)
             if column.name in omitted and column.inputs.keys() <= columns.keys()
         ]
         for column in (catalog[generated.name] for generated in computed):

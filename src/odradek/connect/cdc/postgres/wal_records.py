@@ -46,15 +46,12 @@ class WalRecords:
         builder_of: Callable[[Relation, int], TableRecords | None],
         current_rows: CurrentRows,
         capture: PostgresCapture,
-        *,
-        is_schemaless: bool,
     ) -> None:
         """`builder_of` takes a table and the ID of the current transaction, and returns None if the table is not captured.
 
         `confirmed_lsn` is the slot's position, and `marks` are added to every offset.
         """
         self._marks, self._current_rows, self._capture = marks, current_rows, capture
-        self._fills_partial_rows = settings.zero_substitutes or not is_schemaless
         self._reselects = settings.unavailable_value_mode.lower() == "reselect" or settings.topic_repair
         self.replay, self._is_replaying = Replay(offset, confirmed_lsn), False
         self._settings, self._incremental, self._builder_of = settings, incremental, builder_of
@@ -107,7 +104,9 @@ class WalRecords:
                 pass
             case Change() if self._settings.table_catalog:
                 self._add_described_change(lsn, message, batch)
-            case Change() | Truncate():
+            case Change():
+                self._add_event(lsn, self._with_computed(message), batch)
+            case Truncate():
                 self._add_event(lsn, message, batch)
             case Relation():
                 self._routine.clear()
@@ -168,7 +167,7 @@ class WalRecords:
             self._routine[relation_id] = table, str(table.table)
 
     def _add_described_change(self, lsn: int, change: Change, batch: list[ConnectRecord]) -> None:
-        """With `table.catalog`, a change gets its generated columns."""
+        """With `table.catalog`, check the table of a change first."""
         if change.relation_id in self._rechecks:
             self._recheck(*self._rechecks[change.relation_id])
         described, self._last_relations = self._last_relations, []
@@ -178,14 +177,18 @@ class WalRecords:
             partition = self._builders[described[-1]]
             if partition is None or partition.table != table.table:
                 self._capture.needs_repair(table.table, "a partition with changes was detached or dropped")
-        if table is not None and table.layout.computed:
-            try:
-                change = self._with_generated(table, change)
-            except UnconvertibleValue as error:
-                self._capture.on_unconvertible(table, error)
-                # No table has this ID, so the change is counted and skipped.
-                change = Change(change.operation, 0, None, None, change.is_partial)
-        self._add_event(lsn, change, batch)
+        self._add_event(lsn, self._with_computed(change), batch)
+
+    def _with_computed(self, change: Change) -> Change:
+        table = self._builders.get(change.relation_id)
+        if table is None or not table.layout.computed:
+            return change
+        try:
+            return self._with_generated(table, change)
+        except UnconvertibleValue as error:
+            self._capture.on_unconvertible(table, error)
+            # No table has this ID, so the change is counted and skipped.
+            return Change(change.operation, 0, None, None, change.is_partial)
 
     def _with_generated(self, table: TableRecords, change: Change) -> Change:
         before, after = change.before, change.after
@@ -335,10 +338,7 @@ class WalRecords:
         if lacks_values and after is not None and records and table.defers_large_values:
             self._capture.large_values.add(table, after, records)
         if is_partial and before is not None and records:
-            if self._fills_partial_rows:
-                table.fill_required(records[0].value["before"])
-            else:
-                records[0].value_schema = table.partial_row_schema
+            table.fill_required(records[0].value["before"])
         if table.has_deferrable_key and not is_partial:
             self._shared_keys = self._shared_keys or SharedKeys(self._current_rows.find)
             if (remaining := self._shared_keys.apply(table, before, after)) is not None and records:

@@ -328,7 +328,13 @@ def _details(shape: Shape) -> Details:
 def _with_columns(table: CatalogTable, details: Details, builder: ChangeEvents, key_schema: str) -> CatalogTable:
     assert builder.key_schema is not None, "a table without a primary key has row keys"
     columns = [
-        CatalogColumn(name, builder.field_names.get(name, name), declaration, details.column_problems.get(name, ""))
+        CatalogColumn(
+            name,
+            builder.field_names.get(name, name),
+            declaration,
+            details.column_problems.get(name, ""),
+            is_not_null=name in builder.not_null_columns,
+        )
         for name, declaration in details.declarations.items()
         if name in builder.field_names or name in details.column_problems
     ]

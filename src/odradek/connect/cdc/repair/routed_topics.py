@@ -7,14 +7,14 @@ A pattern such as `public\\..*` names no table, so any topic that fits `cdc-*` m
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Final, final
 
 from odradek.connect.cdc.common.envelope import table_topic
 from odradek.connect.cdc.common.settings import CdcSettings
 from odradek.connect.data.database_table import Table
 from odradek.connect.data.record import ConnectRecord
-from odradek.connect.transforms.chain import Step, chain_of
+from odradek.connect.transforms.chain import chain_of
 
 _TABLE_NAME: Final = re.compile(r"([\w-]+)\\?\.([\w-]+)")
 _GROUP_REFERENCE: Final = re.compile(r"\$(?:\d+|\{\w+\})")
@@ -25,10 +25,13 @@ class RoutedTopics:
     def __init__(self, settings: CdcSettings, config: Mapping[str, str]) -> None:
         """Raises SettingError."""
         aliases = filter(None, map(str.strip, config.get("transforms", "").split(",")))
-        routers = {alias: step for alias, step in zip(aliases, chain_of(config), strict=True) if step.renames_topics}
+        steps = chain_of(config)
+        routers = {alias: step for alias, step in zip(aliases, steps, strict=True) if step.renames_topics}
+        self._routers = list(routers.values())
+        self.has_only_routers = len(routers) == len(steps)
         names = [_TABLE_NAME.fullmatch(pattern.strip()) for pattern in settings.table_include_list]
         tables = [Table(0, name[1], name[2]) for name in names if name and routers]
-        self.known = {_routed(table_topic(settings, table), list(routers.values())) for table in tables}
+        self.known = {self.topic(table_topic(settings, table)) for table in tables}
         has_only_names = bool(names) and all(names)
         replacements = [] if has_only_names else [config[f"transforms.{alias}.replacement"] for alias in routers]
         self._patterns = list(map(_pattern_of, replacements))
@@ -37,12 +40,11 @@ class RoutedTopics:
         """`table.include.list` ignores case."""
         return topic.lower() in map(str.lower, self.known) or any(pattern.fullmatch(topic) for pattern in self._patterns)
 
-
-def _routed(topic: str, routers: Sequence[Step]) -> str:
-    record = ConnectRecord(topic)
-    for router in routers:
-        record = router.apply(record) or record
-    return record.topic
+    def topic(self, unrouted: str) -> str:
+        record = ConnectRecord(unrouted)
+        for router in self._routers:
+            record = router.apply(record) or record
+        return record.topic
 
 
 def _pattern_of(replacement: str) -> re.Pattern[str]:

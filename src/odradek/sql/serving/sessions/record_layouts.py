@@ -84,6 +84,7 @@ def table_layout(table: CatalogTable, dialect: str) -> RecordLayout:
         if not described.problem:
             base_type = None if table.structure is None else table.structure.domain_declaration(column.name)
             described = _with_event_type(described, types[column.field], base_type or column.declaration, dialect)
+            described = replace(described, is_nullable=described.is_nullable and not column.is_not_null)
         columns.append(described)
     return RecordLayout(table.name, table.topic, table.value_schema, True, tuple(columns))
 
