@@ -438,9 +438,15 @@ def test_repair_stays_within_the_acls_of_the_owner(copies, tmp_path):
         cluster.add_team("shop")
         cluster.add_team("bank")
         cluster.admin.create_topics({copies.topic(): NewTopic(1, 1)}).all()
-        allow("WRITE", "CREATE")
+        allow("WRITE", "CREATE", "READ")
         copies.worker = partial(worker, auth=login("shop"))
-        wait_until(lambda: copies.worker(f"PUT {copies.path}/config", copies.config)[0] < 300)
+        # The creation needs Read, which the owner then loses.
+        stopped = {"name": copies.shop.name, "config": copies.config, "initial_state": "STOPPED"}
+        wait_until(lambda: copies.worker("POST /connectors", stopped)[0] < 300)
+        allow("WRITE", "CREATE")
+        validation = "PUT /connector-plugins/postgres-changes/config/validate?permissions=true"
+        wait_until(lambda: "may not read" in str(copies.worker(validation, copies.config | {"name": f"{copies.shop.name}-2"})))
+        copies.worker(f"PUT {copies.path}/resume")
         copies.compare()
         copies.sql("TRUNCATE t")
         assert "owner may not read the topic" in repaired()["problem"]
