@@ -14,7 +14,7 @@ from functools import cached_property
 from itertools import chain, islice
 from operator import itemgetter
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Any, Final
 
 from odradek.streams.backends.database import CorruptDatabase
 from odradek.streams.backends.external_sort import ExternalSort, Write
@@ -36,19 +36,20 @@ _LOG_PAGES_MIN: Final = 1_024
 _LOG_PAGES_MAX: Final = 4_096
 _COMMITS_PER_REVIEW: Final = 32
 # No constraint can abort an INSERT, so SQLite needs no statement journal, which would copy each page that the statement changes.
-_COLUMNS: Final = "key BLOB NOT NULL ON CONFLICT FAIL PRIMARY KEY ON CONFLICT REPLACE, value BLOB NOT NULL ON CONFLICT FAIL"
+COLUMNS: Final = "key BLOB NOT NULL ON CONFLICT FAIL PRIMARY KEY ON CONFLICT REPLACE, value BLOB NOT NULL ON CONFLICT FAIL"
 # A restoration is committed when it has sorted as much as the database holds, within these limits.
 _LOAD_BYTES_MIN: Final = 256 << 20
 _LOAD_BYTES_MAX: Final = 2 << 30
 _ROWS_PER_CHUNK: Final = 256
+_KEYS_PER_PAGE: Final = 4_096
 # Each size is one prepared statement.
 _PARAMETER_COUNTS: Final = (256, 64, 16, 4)
+_CACHED_STATEMENTS: Final = 512
 _DAMAGED: Final = frozenset({sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB})
 
 
-@final
 class SqliteDatabase:
-    """Implements `Database`."""
+    """Implements `Database`, and writes each entry in place."""
 
     uncommitted_bytes: Final = 0
 
@@ -65,7 +66,9 @@ class SqliteDatabase:
         self._commit_count = 0
         try:
             # A worker's thread and its event loop take turns with the connection.
-            self._connection = sqlite3.connect(self._path, isolation_level=None, timeout=0, check_same_thread=False)
+            self._connection = sqlite3.connect(
+                self._path, isolation_level=None, timeout=0, check_same_thread=False, cached_statements=_CACHED_STATEMENTS
+            )
             # A cursor that outlives `close` would keep the file locked, so all statements share this one.
             self._cursor = self._connection.cursor()
         except sqlite3.Error as error:
@@ -76,12 +79,15 @@ class SqliteDatabase:
             *(f"PRAGMA {pragma}" for pragma in _PRAGMAS),
             "BEGIN",
             "CREATE TABLE IF NOT EXISTS checkpoint (id INTEGER PRIMARY KEY, data BLOB NOT NULL)",
-            *(f"CREATE TABLE IF NOT EXISTS {_table(name)} ({_COLUMNS}) WITHOUT ROWID" for name in stores),
+            *(f"CREATE TABLE IF NOT EXISTS {_table(name)} ({COLUMNS}) WITHOUT ROWID" for name in stores),
             "COMMIT",
             "BEGIN",
         )
 
-    def backend(self, store: str) -> SqliteBackend:
+    def backend(self, store: str) -> Backend:
+        return self._store_table(store)
+
+    def _store_table(self, store: str) -> SqliteBackend:
         return self._backends.setdefault(store, SqliteBackend(self, self._cursor, _table(store)))
 
     def _limit_log(self) -> None:
@@ -154,24 +160,27 @@ class SqliteDatabase:
         return StoreError(f"the state database {self._path} failed: {cause}")
 
 
-@final
 class SqliteBackend(Backend):
     """Implements `Backend` with one table."""
 
     def __init__(self, database: SqliteDatabase, cursor: sqlite3.Cursor, table: str) -> None:
         self._database = database
         self._cursor = cursor
-        self._table = table
+        self.table = table
         self._select = f"SELECT value FROM {table} WHERE key = ?"
         # The writes of a load, until something depends on them.
         self.staged: ExternalSort | None = None
-        self._delete = f"DELETE FROM {table} WHERE key = ?"
+        self._delete = self._deletion(1)
+
+    @cached_property
+    def insert_into(self) -> str:
+        """A table from before release 0.5 has no conflict clauses."""
+        has_clauses = self._database.query("SELECT 1 FROM sqlite_master WHERE name = ? AND instr(sql, ?)", self.table, COLUMNS)
+        return f"{'INSERT' if has_clauses else 'INSERT OR REPLACE'} INTO {self.table}"
 
     @cached_property
     def _insert(self) -> str:
-        """A table from before release 0.5 has no conflict clauses."""
-        has_clauses = self._database.query("SELECT 1 FROM sqlite_master WHERE name = ? AND instr(sql, ?)", self._table, _COLUMNS)
-        return f"{'INSERT' if has_clauses else 'INSERT OR REPLACE'} INTO {self._table} VALUES (?, ?)"
+        return f"{self.insert_into} VALUES (?, ?)"
 
     def get(self, key: bytes) -> bytes | None:
         if self.staged is not None:
@@ -187,9 +196,7 @@ class SqliteBackend(Backend):
         found: dict[bytes, bytes] = {}
         for chunk in _parameter_lists(sorted(keys)):
             wanted = ", ".join(["(?)"] * len(chunk))
-            found.update(
-                self._database.query(f"SELECT key, value FROM (VALUES {wanted}) CROSS JOIN {self._table} ON key = column1", *chunk)
-            )
+            found.update(self._database.query(f"SELECT key, value FROM (VALUES {wanted}) CROSS JOIN {self.table} ON key = column1", *chunk))
         return found
 
     def scan_many(self, ranges: Sequence[tuple[bytes, bytes]], limit: int) -> list[tuple[bytes, bytes]]:
@@ -199,7 +206,7 @@ class SqliteBackend(Backend):
         found: list[tuple[bytes, bytes]] = []
         for chunk in _parameter_lists(chain.from_iterable(ranges)):
             wanted = ", ".join(["(?, ?)"] * (len(chunk) // 2))
-            statement = f"SELECT key, value FROM (VALUES {wanted}) CROSS JOIN {self._table} ON key >= column1 AND key < column2 LIMIT ?"
+            statement = f"SELECT key, value FROM (VALUES {wanted}) CROSS JOIN {self.table} ON key >= column1 AND key < column2 LIMIT ?"
             found += self._database.query(statement, *chunk, limit - len(found))
             if len(found) == limit:
                 # These need not be the first entries, and ORDER BY would read all the others.
@@ -236,9 +243,12 @@ class SqliteBackend(Backend):
             for key in deleted:
                 del chunk[key]
             for parameters in _parameter_lists(deleted):
-                self._cursor.execute(f"DELETE FROM {self._table} WHERE key IN (?{', ?' * (len(parameters) - 1)})", parameters)
+                self._cursor.execute(self._deletion(len(parameters)), parameters)
             for parameters in _parameter_lists(chain.from_iterable(chunk.items())):
                 self._cursor.execute(self._insert + ", (?, ?)" * (len(parameters) // 2 - 1), parameters)
+
+    def _deletion(self, key_count: int) -> str:
+        return f"DELETE FROM {self.table} WHERE key IN (?{', ?' * (key_count - 1)})"
 
     def apply_staged(self) -> None:
         if self.staged is not None:
@@ -259,12 +269,31 @@ class SqliteBackend(Backend):
     def scan(self, start: bytes, end: bytes | None, limit: int, reverse: bool = False) -> list[tuple[bytes, bytes]]:
         self.apply_staged()
         condition, bounds = ("key >= ?", (start,)) if end is None else ("key >= ? AND key < ?", (start, end))
-        statement = f"SELECT key, value FROM {self._table} WHERE {condition} ORDER BY key {'DESC' if reverse else 'ASC'} LIMIT ?"
+        statement = f"SELECT key, value FROM {self.table} WHERE {condition} ORDER BY key {'DESC' if reverse else 'ASC'} LIMIT ?"
         return self._database.query(statement, *bounds, limit)
+
+    def key_pages(self) -> Iterator[list[bytes]]:
+        self.apply_staged()
+        start = b""
+        while rows := self._database.query(f"SELECT key FROM {self.table} WHERE key >= ? ORDER BY key LIMIT ?", start, _KEYS_PER_PAGE):
+            yield [key for (key,) in rows]
+            start = rows[-1][0] + b"\0"
+
+    def key_after(self, start: bytes, count: int) -> bytes | None:
+        """Return the key that follows the first `count` entries from `start` on."""
+        self.apply_staged()
+        rows = self._database.query(f"SELECT key FROM {self.table} WHERE key >= ? ORDER BY key LIMIT 1 OFFSET ?", start, count)
+        return rows[0][0] if rows else None
+
+    def count(self, count_max: int) -> int:
+        """Return the number of entries, or `count_max` if there are more."""
+        self.apply_staged()
+        count: int = self._database.query(f"SELECT count(*) FROM (SELECT 1 FROM {self.table} LIMIT ?)", count_max)[0][0]
+        return count
 
     def delete_range(self, start: bytes, end: bytes) -> None:
         self.apply_staged()
-        self._database.query(f"DELETE FROM {self._table} WHERE key >= ? AND key < ?", start, end)
+        self._database.query(f"DELETE FROM {self.table} WHERE key >= ? AND key < ?", start, end)
 
 
 def _parameter_lists(values: Iterable[Any]) -> Iterator[list[bytearray]]:

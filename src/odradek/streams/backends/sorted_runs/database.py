@@ -1,0 +1,66 @@
+"""The default database of a task: SQLite, with sorted runs for the stores that need them."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Sequence
+from pathlib import Path
+from typing import Final, final
+
+from odradek.streams.backends.sorted_runs.backend import RunsBackend
+from odradek.streams.backends.sorted_runs.run import Run
+from odradek.streams.backends.sqlite import COLUMNS, SqliteBackend, SqliteDatabase
+
+# A reader that ignores the runs would see outdated entries. It takes the first row for the checkpoint, finds a changelog there that no
+# task has, and therefore restores the state.
+_FOREIGN_CHECKPOINT: Final = json.dumps([["", 0, "with sorted runs", "", "", 0]]).encode()
+
+
+@final
+class RunsDatabase(SqliteDatabase):
+    """The runs and their list are tables of the same database, so they commit and roll back with the checkpoint."""
+
+    def __init__(self, directory: Path, stores: Collection[str]) -> None:
+        super().__init__(directory, stores)
+        self._stores: dict[str, RunsBackend] = {}
+
+    def backend(self, store: str) -> RunsBackend:
+        if store not in self._stores:
+            self._stores[store] = RunsBackend(self, self._store_table(store))
+        return self._stores[store]
+
+    def checkpoint(self) -> bytes | None:
+        rows = self.query("SELECT data FROM checkpoint WHERE id = 0")
+        return rows[0][0] if rows else None
+
+    def commit(self, checkpoint: bytes) -> None:
+        super().commit(checkpoint)
+        for backend in self._stores.values():
+            backend.on_commit()
+
+    def rollback(self) -> None:
+        super().rollback()
+        for backend in self._stores.values():
+            backend.load_runs()
+
+    def saved_runs(self, base: SqliteBackend) -> list[Run]:
+        """Return the runs of a store's table, from the oldest to the newest."""
+        if not self.query("SELECT 1 FROM sqlite_master WHERE name = 'runs'"):
+            return []
+        rows = self.query("SELECT name, entry_count FROM runs WHERE base = ? ORDER BY position", base.table)
+        return [Run(self, self._cursor, name, entry_count) for name, entry_count in rows]
+
+    def save_runs(self, base: SqliteBackend, runs: Sequence[Run]) -> None:
+        self.query("CREATE TABLE IF NOT EXISTS runs (base TEXT, position INTEGER, name TEXT, entry_count INTEGER)")
+        self.query("INSERT OR IGNORE INTO checkpoint VALUES (-1, ?)", _FOREIGN_CHECKPOINT)
+        self.query("DELETE FROM runs WHERE base = ?", base.table)
+        for position, run in enumerate(runs):
+            self.query("INSERT INTO runs VALUES (?, ?, ?, ?)", base.table, position, run.table, run.entry_count)
+
+    def new_run(self, base: SqliteBackend, runs: Sequence[Run]) -> Run:
+        """Return an empty run. Tables are reused, because each change of the schema invalidates all prepared statements."""
+        used_names = {run.table for run in runs}
+        names = (f"{base.table}_run_{number}" for number in range(len(runs) + 1))
+        name = next(name for name in names if name not in used_names)
+        self.query(f"CREATE TABLE IF NOT EXISTS {name} ({COLUMNS}) WITHOUT ROWID")
+        return Run(self, self._cursor, name, 0)
