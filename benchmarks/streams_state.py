@@ -2,7 +2,7 @@
 
     python -m benchmarks.streams_state [--keys N]
 
-It needs Linux and the `rocksdb` extra. Each record has a new random key, which is the worst case for SQLite's B-tree.
+It needs Linux and the `rocksdb` extra. Each record has a new random key, which is the worst case for a B-tree.
 """
 
 from __future__ import annotations

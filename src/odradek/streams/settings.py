@@ -73,7 +73,7 @@ MAX_AHEAD_MS = long("timestamp.max.ahead.ms", -1, "A timestamp further ahead of 
 LATE_TOPIC = optional_string("late.records.topic.name", "The topic for records that arrive after their window has closed.")
 STATE_DIR = string("state.dir", "", "The directory for local state; by default a private one in the temporary directory.")
 STATE_BACKEND = string(
-    "state.backend", "sqlite", "sqlite, or rocksdb to write far less for large state.", validator=OneOf(("sqlite", "rocksdb"))
+    "state.backend", "sqlite", "The database of persistent stores: sqlite or rocksdb.", validator=OneOf(("sqlite", "rocksdb"))
 )
 STATE_CLEANUP_DELAY_MS = long("state.cleanup.delay.ms", 600_000, "How long the state of a task that has moved is kept.", minimum=0)
 STATE_MAX_AGE_MS = long("state.cleanup.dir.max.age.ms", -1, "State that is older is deleted at startup; -1 keeps it.", minimum=-1)
