@@ -14,7 +14,7 @@ from odradek.sql.engines.views.encoding import pack, unpack
 from odradek.sql.engines.views.operators import input_buffers, standard_sums
 from odradek.sql.engines.views.operators.accumulators import Accumulators
 from odradek.sql.engines.views.operators.result import KeyedResult
-from odradek.sql.engines.views.plan import AggregateStep
+from odradek.sql.engines.views.plan import AggregateStep, TopStep
 from odradek.sql.language.dialect import DIALECT_SETTING
 from odradek.sql.language.functions.registry import Functions
 from tests.sampling import random_seed
@@ -52,7 +52,6 @@ VALUES = {
 def row_by_row():
     with (
         patch.object(compute_task, "input_buffer", lambda step: None),
-        patch.object(compute_task, "keeps_first_row", lambda step: False),
         patch.object(KeyedResult, "_replacements", lambda self, changes: None),
         patch.object(publisher.Publisher, "_publish_page", lambda self, keys, rows: False),
     ):
@@ -151,6 +150,27 @@ def test_key_is_published_once_however_many_batches_of_a_commit_change_it(query,
     while view.step(5, only="s"):
         pass
     assert (len(view.rows()), len(view.logs["out"])) == (5, 5)
+
+
+@pytest.mark.parametrize("partitions", [1, 3])
+@pytest.mark.parametrize("query", [query for query in QUERIES if "ROW_NUMBER" in query or "LIMIT" in query])
+def test_first_rows_equal_those_of_the_general_top_step(query, partitions):
+    seed = random_seed()
+
+    def finished(**options):
+        view, rng = RunningView(query, partitions, seed, **options), random.Random(seed)
+        for record in generated_records(rng, view.plan.topics, 80):
+            view.send(*record)
+        while view.step(rng.randint(1, 9), restarts=rng.random() < 0.2):
+            pass
+        return view.compacted("out"), view.compacted(STATE)
+
+    with patch.object(TopStep, "keeps_first_row", False):
+        expected_rows, expected_state = finished(keeps_first_rules=True)
+    assert finished(keeps_first_rules=True) == (expected_rows, expected_state)
+    rows, state = finished()
+    assert rows == expected_rows
+    assert len(state) <= len(expected_state) - len(rows)
 
 
 @pytest.mark.parametrize("limit", [("_BUFFERED_KEYS_MAX", 5), ("_BUFFERED_BYTES_MAX", 200)])

@@ -22,7 +22,7 @@ from odradek.sql.engines.views.operators.clock import ClockTest
 from odradek.sql.engines.views.operators.deferred import Deferred
 from odradek.sql.engines.views.operators.explode import Explode
 from odradek.sql.engines.views.operators.first_row import FirstRow
-from odradek.sql.engines.views.operators.input_buffers import input_buffer, keeps_first_row
+from odradek.sql.engines.views.operators.input_buffers import input_buffer
 from odradek.sql.engines.views.operators.join import Join
 from odradek.sql.engines.views.operators.result import KeyedResult, KeylessResult, Publish
 from odradek.sql.engines.views.operators.table import Table
@@ -304,7 +304,7 @@ def _operator(step: Step, resources: Resources, publish: Publish) -> Operator:
             return ClockTest(step, resources)
         case JoinStep():
             return Join(step, resources)
-        case TopStep() if keeps_first_row(step):
+        case TopStep() if step.keeps_first_row:
             return FirstRow(step, resources)
         case TopStep():
             return TopRows(step, resources) if step.function == "ROW_NUMBER" else TopPeers(step, resources)

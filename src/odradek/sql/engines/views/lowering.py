@@ -94,7 +94,9 @@ class Lowering:
             known, self.steps, self._sources = dict(self._ranked_columns), [], {}
             changes = self._lower(relation, frozenset(columns))
         rows = replace(changes.grouped(values if keys is None else keys, set()), columns=columns)
-        is_ordered = keys is not None and rows.is_local and isinstance(rows.flows[0].producer, TableStep | AggregateStep)
+        producer = rows.flows[0].producer
+        replaces_rows = isinstance(producer, TableStep | AggregateStep) or (isinstance(producer, TopStep) and producer.has_single_entries)
+        is_ordered = keys is not None and rows.is_local and replaces_rows
         self._add(ResultStep([rows], columns, keys is not None, is_ordered))
 
     def _add(self, step: Step) -> list[Flow]:
@@ -207,6 +209,7 @@ class Lowering:
             # Each task sends only its own top rows to the task that has the overall top.
             flows = self._add(replace(step, inputs=[replace(rows, is_local=True)], first=1, shows_rank=False))
             step.inputs = [replace(rows, flows=flows, is_append_only=False)]
+        step.has_single_entries = step.keeps_first_row and not self._algebra.keeps_first_rules
         return _Changes(self._add(step), changes.placements if rows.is_local else [tuple(keys)])
 
     def _window(self, window: Windowed, needed: frozenset[Variable]) -> _Changes:

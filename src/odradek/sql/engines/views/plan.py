@@ -236,6 +236,8 @@ class TopStep(Step):
     first: int
     last: int
     shows_rank: bool
+    # Whether the step keeps one row per group in one entry. Plans before release 0.8 also store that row's position.
+    has_single_entries: bool = field(default=False, kw_only=True)
 
     def sort_keys(self) -> Sequence[SortKey]:
         return self.order
@@ -245,11 +247,17 @@ class TopStep(Step):
         return self.inputs[0].is_append_only and self.function == "ROW_NUMBER"
 
     @property
+    def keeps_first_row(self) -> bool:
+        """Whether the step stores and shows one row for each group."""
+        return self.stores_only_top and self.first == self.last == 1
+
+    @property
     def is_bounded(self) -> bool:
         return self.function == "ROW_NUMBER" and not self.inputs[0].keys
 
     def parameters(self) -> Iterable[object]:
-        return self.function, self.first, self.last, self.shows_rank, *self.order
+        layout = ("single entries",) if self.has_single_entries else ()
+        return self.function, self.first, self.last, self.shows_rank, *self.order, *layout
 
     def describe(self) -> str:
         return f"{self.function} {self.first} to {self.last}{_window_text(self)}"

@@ -5,18 +5,21 @@ The group's boundary in `top` is the position of its only row, so one comparison
     boundary (anna, id 7), new row (anna, id 9)   with ORDER BY id DESC, row 9 replaces row 7
     boundary (anna, id 9), new row (anna, id 8)   nothing changes
 
-The state has the layout of `TopRows`, whose stored jobs this operator also finishes.
+That boundary is the group's only entry. An older plan keeps the layout of `TopRows`, whose stored jobs this operator also finishes.
 """
 
 from __future__ import annotations
 
+from itertools import compress, repeat
+from operator import eq, lt
 from typing import final
 
-from odradek.sql.engines.views.encoding import END, Change, pack, tail_of, with_tail
-from odradek.sql.engines.views.operators.base import Resources
-from odradek.sql.engines.views.operators.input_buffers import FirstRowsBuffer
+from odradek.sql.engines.views.encoding import END, Change, pack, pack_all, tail_of, with_tail
+from odradek.sql.engines.views.operators.base import Resources, chunks
+from odradek.sql.engines.views.operators.input_buffers import PAGE_KEYS, FirstRowsBuffer
 from odradek.sql.engines.views.operators.top import TopRows
 from odradek.sql.engines.views.plan import TopStep
+from odradek.sql.language.types.sql_types import Row
 
 
 @final
@@ -27,26 +30,28 @@ class FirstRow(TopRows):
         self._pacer = resources.pacer
 
     def accept(self, side: int, items: list[Change]) -> None:
-        positions, boundaries, pacer = self._positions, self._boundaries, self._pacer
         self._buffer.add(items)
-        firsts = self._buffer.take_by_group()
-        entries = [boundaries.prefix + group for group in firsts]
-        stored = boundaries.get_many(entries)
-        rank = (int(self._step.shows_rank),)
-        duplicates: dict[bytes, int] = {}
-        for entry, (group, (sort_key, row, weight)) in zip(entries, firsts.items(), strict=True):
-            if pacer.is_due:
-                pacer.pause()
-            position = with_tail(positions.prefix + group + sort_key, data := pack(row))
-            boundary = stored.get(entry, END)
-            if position == boundary:
-                duplicates[position] = weight
-            elif position < boundary:
-                if boundary != END:
-                    positions.writes[boundary] = None
-                    self.output.append((self._decode(tail_of(boundary)) + rank, -1))
-                positions.writes[position] = pack(weight)
-                boundaries.writes[entry] = position
-                self.output.append((self._decode(data) + rank, 1))
-        if duplicates:
-            positions.add_weights(duplicates)
+        for page in chunks(list(self._buffer.take_by_group().items()), PAGE_KEYS):
+            self._pacer.offer_pause()
+            self._update_groups(dict(page))
+
+    def _update_groups(self, firsts: dict[bytes, tuple[bytes, Row, int]]) -> None:
+        sort_keys, rows, weights = zip(*firsts.values(), strict=True)
+        packed_rows = pack_all(rows)
+        positions = list(map(with_tail, sort_keys, packed_rows))
+        if not self._step.has_single_entries:
+            positions = [self._positions.prefix + group + position for group, position in zip(firsts, positions, strict=True)]
+        entries = [self._boundaries.prefix + group for group in firsts]
+        stored = self._boundaries.get_many(entries)
+        boundaries = list(map(stored.get, entries, repeat(END)))
+        are_first = list(map(lt, positions, boundaries))
+        self._boundaries.writes.update(compress(zip(entries, positions, strict=True), are_first))
+        replaced = [boundary for boundary in compress(boundaries, are_first) if boundary != END]
+        decode, rank = self._decode, (int(self._step.shows_rank),)
+        self.output += [(decode(tail_of(boundary)) + rank, -1) for boundary in replaced]
+        self.output += [(decode(data) + rank, 1) for data in compress(packed_rows, are_first)]
+        if not self._step.has_single_entries:
+            weighted = list(zip(positions, weights, strict=True))
+            self._positions.writes.update(dict.fromkeys(replaced))
+            self._positions.writes.update((position, pack(weight)) for position, weight in compress(weighted, are_first))
+            self._positions.add_weights(dict(compress(weighted, map(eq, positions, boundaries))))

@@ -131,16 +131,11 @@ class FirstRowsBuffer(InputBuffer):
         return entries
 
 
-def keeps_first_row(step: TopStep) -> bool:
-    """Whether the step stores and shows one row for each group."""
-    return step.stores_only_top and step.first == step.last == 1
-
-
 def input_buffer(step: Step) -> InputBuffer | None:
     """Return None if the step needs each item, or gains nothing from combined ones."""
     if isinstance(step, AggregateStep) and not step.collections:
         return PartialsBuffer(step) if step.is_preaggregated else ChangesBuffer()
-    if isinstance(step, TopStep) and keeps_first_row(step):
+    if isinstance(step, TopStep) and step.keeps_first_row:
         return FirstRowsBuffer(step)
     if isinstance(step, TableStep):
         read = step.inputs[0].flows[0].producer
