@@ -46,7 +46,8 @@ def test_explain_shows_pruned_columns_pushed_filters_and_growth():
     ("query", "construct"),
     [
         ("SELECT RANDOM() FROM a", "RANDOM"),
-        ("SELECT MODE(x) FROM a", "MODE"),
+        ("SELECT COVAR_POP(x, k) FROM a", "COVAR_POP"),
+        ("SELECT MODE(x) OVER () FROM a", "MODE with OVER"),
         ("SELECT id, NOW() FROM a", "current time"),
         ("SELECT id FROM a WHERE UNIX_TIMESTAMP() % x < 5", "current time"),
         ("SELECT FILTER(ARRAY[x], n => n > UNIX_TIMESTAMP()) FROM a", "current time"),
@@ -56,13 +57,14 @@ def test_explain_shows_pruned_columns_pushed_filters_and_growth():
         ("SELECT COUNT(*) FROM s WINDOW SESSION (1 HOUR) WHERE WINDOWSTART > 0", "after GROUP BY"),
         ("SELECT id FROM a LIMIT 10001", "top 10,000"),
         ("SELECT id FROM a ORDER BY id OFFSET 1", "OFFSET without"),
-        ("SELECT (SELECT SUM(x) FROM b WHERE b.k < a.k) FROM a", "outside an equality"),
+        ("SELECT (SELECT SUM(x) FROM b WHERE b.f <> a.f) FROM a", "column of type DOUBLE"),
         ("SELECT id FROM a WHERE EXISTS (SELECT 1 FROM b WHERE EXISTS (SELECT 1 FROM s WHERE s.f = a.f))", "column of type DOUBLE"),
         ("SELECT id FROM a WHERE EXISTS (SELECT 1 FROM b LEFT JOIN s ON s.k = a.k)", "outer query"),
         ("SELECT id FROM a WHERE EXISTS (SELECT 1 FROM b RIGHT JOIN s ON s.x IN (SELECT x FROM b o WHERE o.k = a.k))", "RIGHT JOIN"),
         ("SELECT id FROM a WHERE EXISTS (SELECT 1 FROM b RIGHT JOIN s ON b.x IN (SELECT x FROM b o WHERE o.k = a.k))", "outer query"),
         ("SELECT a.id FROM a FULL JOIN b ON a.k = b.k AND a.x IN (SELECT x FROM s WHERE s.t = b.t)", "FULL JOIN"),
-        ("SELECT a.id FROM a, LATERAL (SELECT x FROM b WHERE b.k = a.k UNION SELECT x FROM s) l", "outer query"),
+        ("SELECT a.id FROM a ASOF FULL JOIN b ON a.x >= b.x", "ASOF FULL JOIN"),
+        ("SELECT a.id FROM a ASOF JOIN b ON a.x >= b.x AND a.k > b.k", "this condition of an ASOF JOIN"),
         ("SELECT COUNT(*) FROM s WINDOW SESSION (1 HOUR, RETENTION 1 DAY)", "SESSION"),
         ("SELECT COUNT(*) FROM s WINDOW TUMBLING (SIZE 1 HOUR, GRACE PERIOD 1 HOUR)", "GRACE"),
         ("SELECT COUNT(*) FROM s WINDOW HOPPING (SIZE 1 DAY, ADVANCE BY 1 SECOND)", "10,000 windows"),
@@ -92,7 +94,7 @@ def test_a_user_function_is_accepted_only_where_no_row_is_computed_twice():
     functions.add(doubled)
     assert plan_of("SELECT SUM(DOUBLED(x)) FROM s", functions).sources == ("S",)
     with pytest.raises(SqlError, match="the user function DOUBLED"):
-        plan_of("SELECT SUM(DOUBLED(x)) FROM a", functions)
+        plan_of("SELECT a.id FROM a LEFT JOIN b ON DOUBLED(a.x + b.x) = 4", functions)
     with pytest.raises(SqlError, match="the user function DOUBLED"):
         plan_of("SELECT x FROM s QUALIFY ROW_NUMBER() OVER (ORDER BY x) = 1 AND RANK() OVER (ORDER BY DOUBLED(x)) = 1", functions)
 

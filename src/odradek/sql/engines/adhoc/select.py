@@ -16,6 +16,7 @@ from odradek.sql.language.binder import tree
 from odradek.sql.language.binder.ordered_text import compared_operands, unprobed_text
 from odradek.sql.language.codegen.compiler import compile_predicate
 from odradek.sql.language.syntax.expressions import Comparison, Literal, walk
+from odradek.sql.language.syntax.time_windows import SESSION_LAST, SESSION_START
 from odradek.sql.language.types.sql_types import BIGINT, STRING
 
 _Key = TypeVar("_Key")
@@ -47,7 +48,7 @@ class SelectWriter:
             self._group(select.grouping)
         self._filter(select.having, "HAVING")
         self._add_subqueries(select.window_calls)
-        self._add({window.call.result: window_call(window, scalars) for window in select.window_calls})
+        self._add({window.call.result: self._window_call(window) for window in select.window_calls})
         self._filter(select.qualify, "QUALIFY")
         self._add({call.result: scalars.table_function(call) for call in select.table_calls})
         values = self._project()
@@ -146,6 +147,18 @@ class SelectWriter:
             (f"*, max(CASE WHEN {gap} IS NULL OR {gap} > {window.definition.size.ms} THEN {time} END) {over} AS {start}", ""),
             (f"*, max({time}) OVER (PARTITION BY {', '.join([*keys, start])}) AS {end}", ""),
         ]
+
+    def _window_call(self, window: tree.WindowCall) -> Sql:
+        """A bound of a session is the nearest time whose neighbour is more than the gap away, which takes two windows."""
+        if window.call.name not in (SESSION_START, SESSION_LAST):
+            return window_call(window, self._scalars)
+        scalars, is_start = self._scalars, window.call.name == SESSION_START
+        time, distance = scalars.value(window.order_by[0].value).text, self._program.name()
+        keys = ", ".join(scalars.comparable(scalars.value(key)) for key in window.partition_by)
+        over = f"OVER ({'PARTITION BY ' * bool(keys)}{keys} ORDER BY {time} {'ASC' if is_start else 'DESC'})"
+        self._steps.append((f"*, abs({time} - lag({time}) {over}) AS {distance}", ""))
+        bound = f"CASE WHEN {distance} IS NULL OR {distance} > {window.bounds[0].distance} THEN {time} END"
+        return Sql(f"CASE WHEN {time} IS NOT NULL THEN {'max' if is_start else 'min'}({bound}) {over} END", window.call.result.type)
 
     def _group(self, grouping: tree.Grouping) -> None:
         scalars, values = self._scalars, self._program.values

@@ -37,6 +37,7 @@ from odradek.sql.engines.views.plan import (
 )
 from odradek.sql.engines.views.relations import Call, Variable, variables_in
 from odradek.sql.engines.views.stages import sorted_text_of
+from odradek.sql.engines.views.stored_calls import StoredCallStep
 
 # Lookups and scans are recursive, so a longer chain of nodes is interrupted by stored rows.
 _HEIGHT_MAX: Final = 64
@@ -91,7 +92,7 @@ class _Builder:
         sorted_text = sorted_text_of(step)
         if stages or sorted_text or list(source.columns) != list(columns):
             source = Stages(source, stages, columns, sorted_text, step.id)
-        # Only rows that depend on no table can have the result of a user function, which must be computed once.
+        # The stages of rows that depend on no table can call a user function, which must run once.
         is_constant = not isinstance(source, StoredRows) and not any(isinstance(node, Table | Clock) for node in source.walk())
         if is_constant or source.height > _HEIGHT_MAX:
             source = StoredRows(self._work, self._bulk, source, step.id)
@@ -128,7 +129,7 @@ class _Builder:
                 return split
             case AggregateStep() if not any(call.is_ordered for call in step.calls) and any(map(_needs_values, step.calls)):
                 return GroupsWithValues(sources[0], step)
-        assert isinstance(step, AggregateStep | TopStep | WindowStep | TileStep)
+        assert isinstance(step, AggregateStep | TopStep | WindowStep | TileStep | StoredCallStep)
         return Groups(sources[0], step)
 
 

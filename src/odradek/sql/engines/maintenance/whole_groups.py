@@ -12,7 +12,7 @@ from odradek.sql.engines.views.encoding import Change, key_getter, order_encoder
 from odradek.sql.engines.views.operators.accumulators import Accumulators, Partial
 from odradek.sql.engines.views.operators.base import Resources
 from odradek.sql.engines.views.operators.frames import COPY_BYTES, Segment, row_of
-from odradek.sql.engines.views.operators.ordered_values import Collection, Percentile
+from odradek.sql.engines.views.operators.ordered_values import built_in_values
 from odradek.sql.engines.views.operators.positions import Positions
 from odradek.sql.engines.views.operators.top import add_visible
 from odradek.sql.engines.views.operators.window import reach_of, report, results_at
@@ -58,11 +58,7 @@ class WholeAggregate:
             if call.distinct and not call.is_ordered
         ]
         unused = Section(b"", MemoryBackend())
-        self._ordered = {
-            call: (Collection if call.function == "FOLD" else Percentile)(call, rows.columns, unused, resources)
-            for call in self._slots
-            if call.is_ordered
-        }
+        self._ordered = {call: built_in_values(call, rows.columns, unused, resources) for call in self._slots if call.is_ordered}
         self._finish = accumulators.finisher(resources.problems, {call: values.result_of for call, values in self._ordered.items()})
 
     def evaluate(self, rows: list[Change]) -> list[Change]:

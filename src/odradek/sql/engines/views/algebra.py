@@ -9,6 +9,7 @@ from typing import Final, final
 
 from odradek.sql.engines.views.relations import (
     Aggregate,
+    AsOfMatch,
     Compute,
     Filter,
     Join,
@@ -134,6 +135,8 @@ class Algebra:
                 return [frozenset()]
             case Scan() if relation.source.key is not None:
                 return [frozenset(relation.key)]
+            case AsOfMatch():
+                return self.unique_keys(relation.sides[0])
             case Filter() | Compute() | Ranks() | Windowed():
                 return self.unique_keys(relation.input)
             case Aggregate():

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC
 from decimal import Decimal
@@ -47,17 +48,25 @@ def uses_clock(*expressions: Expression) -> bool:
     return any(is_clock(node) for one in expressions for node in walk(one))
 
 
-def slack_ms(bound: Expression, algebra: Algebra) -> int | None:
-    """Return a duration such that the bound never falls below the value that it had that long ago, or None if none is known."""
+def slack_ms(bound: Expression, algebra: Algebra, is_time: Callable[[Expression], bool] = is_clock) -> int | None:
+    """Return a duration such that the bound never falls below the value that it had that long ago, or None if none is known.
+
+    `is_time` can select a column in place of the clock.
+    """
+
+    def uses_time(node: Expression) -> bool:
+        return any(map(is_time, walk(node)))
+
     sql_type, is_sort_key = algebra.type(bound), isinstance(bound, FunctionCall) and bound.name == "SORT_KEY"
-    if not (is_sort_key or is_number(sql_type) or sql_type in (NUMERIC, DATE, TIMESTAMP, TIMESTAMP_US, TIMESTAMP_TZ)):
+    is_difference = sql_type == INTERVAL and isinstance(bound, Arithmetic) and bound.operator == "-" and not algebra.keeps_first_rules
+    if not (is_sort_key or is_difference or is_number(sql_type) or sql_type in (NUMERIC, DATE, TIMESTAMP, TIMESTAMP_US, TIMESTAMP_TZ)):
         return None
-    if is_clock(bound):
+    if is_time(bound):
         return 0
-    operand, *others = filter(uses_clock, children(bound))
-    if others or (inner := slack_ms(operand, algebra)) is None or (own := _own_slack_ms(bound, operand, algebra)) is None:
+    operand, *others = filter(uses_time, children(bound))
+    if others or (inner := slack_ms(operand, algebra, is_time)) is None or (own := _own_slack_ms(bound, operand, algebra)) is None:
         return None
-    return None if own and any(map(_slows_time, walk(operand))) else inner + own
+    return None if own and any(_scales(node) and uses_time(node) for node in walk(operand)) else inner + own
 
 
 def lookback_ms(bound: Expression) -> int | None:
@@ -98,10 +107,11 @@ def _length_ms(shift: Expression, operand: Expression) -> int | None:
     return None
 
 
-def _slows_time(node: Expression) -> bool:
+def _scales(node: Expression) -> bool:
+    """Whether its value can rise more slowly than its operand."""
     match node:
         case FunctionCall("LEAST" | "GREATEST") | Arithmetic("*" | "/"):
-            return uses_clock(node)
+            return True
     return False
 
 

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from dataclasses import replace
 from functools import partial, reduce
-from typing import final
+from typing import Final, final
 
 from odradek.sql.engines.views.algebra import MIRRORED, TRUE, Algebra
 from odradek.sql.engines.views.clock_bounds import is_clock, slack_ms, uses_clock
+from odradek.sql.engines.views.clock_terms import separated
 from odradek.sql.engines.views.domains import is_exact, substituted
 from odradek.sql.engines.views.relations import (
     Aggregate,
@@ -29,6 +30,11 @@ from odradek.sql.language.binder.lowering import lowered
 from odradek.sql.language.syntax import expressions as ast
 from odradek.sql.language.syntax.expressions import Comparison, Expression, Logical, rewrite, walk
 from odradek.sql.language.types.sql_types import BOOLEAN, is_standard_only
+
+_SERIES_HINT: Final = (
+    "Fill the gaps in the query that reads the view. Or filter a fixed series: FROM generate_series(timestamptz '2027-01-01', "
+    "timestamptz '2030-01-01', interval '1 hour') AS h LEFT JOIN ... WHERE h BETWEEN now() - interval '1 day' AND now()."
+)
 
 
 def without_clock(relation: Relation, algebra: Algebra) -> Relation:
@@ -112,6 +118,10 @@ class _Tests:
         match node:
             case ast.Between() | ast.InList():
                 return self.replaced(_as_comparisons(node))
+            case Comparison() if (rearranged := separated(node, self._algebra)) is not None:
+                return self.replaced(rearranged)
+            case ast.FunctionCall("GENERATE_SERIES", bounds) if any(map(_is_bound, bounds)):
+                raise unsupported("a series that follows the clock", _SERIES_HINT, node.position)
             case Comparison(operator, left, right) if _is_bound(left):
                 return self._replacement(Comparison(MIRRORED.get(operator, operator), right, left))
             case Comparison(operator, left, right) if _is_bound(right):

@@ -25,6 +25,7 @@ from odradek.sql.engines.views.operators.first_row import FirstRow
 from odradek.sql.engines.views.operators.input_buffers import input_buffer
 from odradek.sql.engines.views.operators.join import Join
 from odradek.sql.engines.views.operators.result import KeyedResult, KeylessResult, Publish
+from odradek.sql.engines.views.operators.stored_calls import StoredCalls
 from odradek.sql.engines.views.operators.table import Table
 from odradek.sql.engines.views.operators.tiles import Tiles
 from odradek.sql.engines.views.operators.top import TopPeers, TopRows
@@ -48,6 +49,7 @@ from odradek.sql.engines.views.publisher import Publisher
 from odradek.sql.engines.views.scheduling import Scheduler
 from odradek.sql.engines.views.source_starts import note_starts
 from odradek.sql.engines.views.state import TaskSection, ViewState
+from odradek.sql.engines.views.stored_calls import StoredCallStep
 from odradek.sql.engines.views.time_zones import check_zone_rules
 from odradek.sql.engines.views.transactions.gate import Gate
 from odradek.sql.language.rows.change_rows import declared_copy
@@ -293,6 +295,8 @@ def _operator(step: Step, resources: Resources, publish: Publish) -> Operator:
             return Table(step, resources)
         case ExplodeStep():
             return Explode(step, resources)
+        case StoredCallStep():
+            return StoredCalls(step, resources)
         case AggregateStep():
             aggregate = Aggregate(step, resources) if step.retention is None else ExpiringAggregate(step, resources)
             return Deferred(step, resources, aggregate) if step.collections else aggregate

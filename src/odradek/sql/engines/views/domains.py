@@ -9,10 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Set
 from dataclasses import replace
 from functools import partial, reduce
+from typing import TYPE_CHECKING
 
 from odradek.sql.engines.views.algebra import EQUALITIES
 from odradek.sql.engines.views.relations import (
     Aggregate,
+    AsOfMatch,
     Compute,
     Filter,
     Join,
@@ -26,10 +28,12 @@ from odradek.sql.engines.views.relations import (
     unsupported_correlation,
     variables_in,
 )
-from odradek.sql.engines.views.rows import Rows
 from odradek.sql.language.binder.comparable import is_container
 from odradek.sql.language.syntax.expressions import Comparison, Expression, rewrite
 from odradek.sql.language.types.sql_types import DOUBLE, JSON, has_spellings
+
+if TYPE_CHECKING:
+    from odradek.sql.engines.views.rows import Rows
 
 
 def equated_columns(rows: Rows) -> dict[Variable, Variable]:
@@ -51,7 +55,9 @@ def copy_columns(rows: Rows, needed: Set[Variable]) -> dict[Variable, Variable]:
         return copies
     for one in in_order(needed):
         if not is_exact(one):
-            construct = f"an outer column of type {one.type} ({one.name}) in a nested subquery, a set operation or an outer join"
+            construct = (
+                f"an outer column of type {one.type} ({one.name}) in an inequality, a nested subquery, a set operation or an outer join"
+            )
             raise unsupported(construct, "Cast it to DECIMAL, or select its field, in a CTE that the outer query reads.", one.position)
     # With the other columns of the correlation, its equalities become the keys of the join with the domain.
     wanted = set(filter(is_exact, variables_in(*rows.correlation) - rows.relation.columns)) | set(needed)
@@ -75,6 +81,19 @@ def copy_columns(rows: Rows, needed: Set[Variable]) -> dict[Variable, Variable]:
     return copies
 
 
+def apply_inequalities(rows: Rows) -> None:
+    """Apply the correlation's conditions that cannot become the keys of a group, to copies of their outer columns."""
+    columns = rows.relation.columns
+    conditions = [each for each in rows.correlation if variables_in(each) & columns and not rows.algebra.equated([each], columns)]
+    if not conditions:
+        return
+    copies = copy_columns(rows, variables_in(*conditions) - columns)
+    # They still wait if the equalities have provided the copies.
+    waiting = [condition for condition in conditions if condition in rows.correlation]
+    rows.correlation = [condition for condition in rows.correlation if condition not in waiting]
+    rows.filter(substituted(waiting, copies))
+
+
 def substituted(expressions: Iterable[Expression], copies: Mapping[Variable, Variable]) -> list[Expression]:
     def copy(node: Expression) -> Expression | None:
         # The checker recognizes ROWTIME and the window bounds by their names.
@@ -94,6 +113,8 @@ def _origin(relation: Relation, columns: Set[Variable]) -> Relation:
         case Filter():
             part = _origin(relation.input, columns)
             return filtered(part, [one for one in relation.conditions if variables_in(one) <= part.columns])
+        case AsOfMatch() if columns <= relation.left_columns:
+            return _origin(relation.sides[0], columns)
         case Unary() if not isinstance(relation, Aggregate) and columns <= relation.input.columns:
             return _origin(relation.input, columns)
         case Join() if relation.kind != "FULL" and columns <= relation.left.columns:

@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
+from odradek.sql.engines.views import ordered_aggregates
 from odradek.sql.engines.views.algebra import NULL, TRUE, bigint, when
 from odradek.sql.engines.views.plan import COLLECTED_VALUES_MAX
 from odradek.sql.engines.views.relations import (
@@ -14,11 +15,15 @@ from odradek.sql.engines.views.relations import (
     Compute,
     Concatenation,
     Explode,
+    Join,
+    Relation,
     Retention,
     SortKey,
+    Unary,
     Variable,
     unsupported,
     unsupported_correlation,
+    variables_in,
 )
 from odradek.sql.engines.views.rows import Rows
 from odradek.sql.errors import LimitExceeded
@@ -27,17 +32,18 @@ from odradek.sql.language.binder.comparable import is_container
 from odradek.sql.language.functions.aggregate_forms import InView
 from odradek.sql.language.syntax.expressions import Arithmetic, ArrayConstructor, Cast, Comparison, Expression, FunctionCall, Literal
 from odradek.sql.language.syntax.queries import AnalyticCall, OrderItem, Window
-from odradek.sql.language.types.sql_types import BIGINT, DOUBLE, JSON, ArrayType, has_spellings
+from odradek.sql.language.syntax.time_windows import WINDOWS_PER_RECORD_MAX
+from odradek.sql.language.types.sql_types import BIGINT, DOUBLE, INTERVAL, JSON, TIMESTAMP_TZ, TIMESTAMP_US, ArrayType, has_spellings
 
-WINDOWS_PER_RECORD_MAX: Final = 10_000
 _FOLDS: Final = (InView.FOLD, InView.COLLECTION, InView.SET)
 _PERCENTILES: Final = (InView.PERCENTILE_CONT, InView.PERCENTILE_DISC)
+_ONLY_IN_GROUPS: Final = (InView.MODE, InView.FIRST_VALUE, InView.LAST_VALUE, InView.USER)
 _MEDIAN: Final = 0.5
 _OF_NO_ROWS: Final = {"COUNT": bigint(0), **dict.fromkeys(("CORR", "CORRELATION"), Literal(math.nan, DOUBLE))}
 
 
 def depends_on_order(bound: tree.Call) -> bool:
-    return isinstance(bound, tree.AggregateCall) and bound.form.in_view in (*_FOLDS, *_PERCENTILES)
+    return isinstance(bound, tree.AggregateCall) and bound.form.in_view in (*_FOLDS, *_PERCENTILES, *_ONLY_IN_GROUPS)
 
 
 def aggregate_call(rows: Rows, bound: tree.AggregateCall, call: AnalyticCall) -> tuple[Variable, Call]:
@@ -49,6 +55,14 @@ def aggregate_call(rows: Rows, bound: tree.AggregateCall, call: AnalyticCall) ->
     if method is InView.UNSUPPORTED or (method is InView.FOLD and not _can_fold(bound)):
         hint = bound.form.view_hint or f"Keep the rows in the view, and apply {call.name} in the query that reads it."
         raise unsupported(f"the aggregate function {call.name}", hint, call.position)
+    if method in _ONLY_IN_GROUPS and call.over is not None:
+        raise unsupported(f"{call.name} with OVER", "Compute it in a subquery with GROUP BY, and join that.", call.position)
+    if method is InView.USER:
+        return ordered_aggregates.user_call(rows, bound, call, _operands(rows, bound, call))
+    if method is InView.MODE:
+        return ordered_aggregates.mode(rows, bound, call)
+    if method in (InView.FIRST_VALUE, InView.LAST_VALUE):
+        return ordered_aggregates.first_or_last(rows, bound, call)
     if method in _FOLDS:
         return _fold(rows, bound, call)
     if method in _PERCENTILES:
@@ -57,7 +71,7 @@ def aggregate_call(rows: Rows, bound: tree.AggregateCall, call: AnalyticCall) ->
         # The result depends on which spellings of a value are present.
         return _fold(rows, bound, replace(call, order_by=(OrderItem(call.arguments[0]),)))
     if call.order_by and bound.accumulator is None:
-        raise unsupported(f"ORDER BY in {call.name}", "Use ARG_MIN or ARG_MAX without ORDER BY.", call.position)
+        raise unsupported(f"ORDER BY in {call.name}", "Use FIRST_VALUE(x ORDER BY ...) or LAST_VALUE.", call.position)
     result = rows.algebra.variable_for(call, bound.result.type)
     values = tuple(rows.compute(_aggregated_values(rows, bound, call)))
     match method:
@@ -143,6 +157,8 @@ def _percentile(rows: Rows, bound: tree.AggregateCall, call: AnalyticCall) -> tu
 
 def after_outer_join(result: Variable, call: Call) -> Expression:
     """Return the value of a correlated aggregate, whose group may not exist."""
+    if call.function == "USER":
+        ordered_aggregates.require_null_for_no_rows(call)
     if call.is_standard:
         return result
     if call.function == "FOLD" and isinstance(result.type, ArrayType):
@@ -198,7 +214,29 @@ def add_windows(rows: Rows, window: Window, time: Expression) -> Variable:
     return start
 
 
-def window_end(rows: Rows, window: Window, start: Variable) -> Variable:
+def shifted_keys(relation: Relation, keys: Sequence[Variable]) -> dict[Variable, Expression]:
+    """Return the keys that only add a constant to a time among the other keys, with their expressions."""
+    shifted: dict[Variable, Expression] = {}
+    for key in keys:
+        match _definition(relation, key):
+            case Arithmetic("+", Variable() as start, Cast(Literal(), shift_type)) as end if shift_type == INTERVAL:
+                if start in keys and start.type in (TIMESTAMP_US, TIMESTAMP_TZ):
+                    shifted[key] = end
+    return {key: end for key, end in shifted.items() if variables_in(end).isdisjoint(shifted)}
+
+
+def _definition(relation: Relation, column: Variable) -> Expression | None:
+    while not (isinstance(relation, Compute) and column in relation.values):
+        if isinstance(relation, Join):
+            relation = relation.left if column in relation.left.columns else relation.right
+        elif isinstance(relation, Unary):
+            relation = relation.input
+        else:
+            return None
+    return relation.values[column]
+
+
+def window_end(rows: Rows, window: Window, start: Expression) -> Variable:
     end = rows.algebra.variable("WINDOWEND", BIGINT)
     rows.relation = Compute(rows.relation, {end: Arithmetic("+", start, bigint(window.size.ms))})
     return end

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence, Set
+from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, replace
-from typing import final
+from typing import Final, final
 
 from odradek.sql.engines.views.algebra import EQUALITIES, Algebra
 from odradek.sql.engines.views.clock_tests import without_clock
@@ -52,8 +52,13 @@ from odradek.sql.engines.views.relations import (
     unsupported_correlation,
     variables_in,
 )
+from odradek.sql.engines.views.stored_calls import StoredCallStep, user_calls
 from odradek.sql.errors import LimitExceeded
-from odradek.sql.language.syntax.expressions import Comparison, Expression, FunctionCall, walk
+from odradek.sql.language.binder.conditions import all_of
+from odradek.sql.language.syntax.expressions import Comparison, Expression
+from odradek.sql.language.types.sql_types import BOOLEAN
+
+_RECOMPUTED: Final = "on rows that a subquery or a second window reads again"
 
 
 @dataclass(frozen=True)
@@ -69,6 +74,9 @@ class _Changes:
 
     def placements_within(self, keys: Sequence[Variable]) -> list[tuple[Variable, ...]]:
         return [one for one in self.placements if set(one) <= set(keys)]
+
+    def followed_by(self, stages: Sequence[Stage]) -> _Changes:
+        return replace(self, flows=[Flow(producer, (*earlier, *stages)) for producer, earlier in self.flows])
 
     def grouped(self, keys: Sequence[Variable], others: Set[Variable]) -> Input:
         """Return an input in which the rows with equal keys reach one task."""
@@ -147,17 +155,39 @@ class Lowering:
     def _staged(self, relation: Relation, needed: frozenset[Variable], stages: Sequence[Stage]) -> _Changes:
         expressions = [stage.expression for stage in stages]
         changes = self._lower(relation, needed | variables_in(*expressions))
-        self._check_repeatable(expressions, changes.is_append_only)
-        return replace(changes, flows=[Flow(producer, (*earlier, *stages)) for producer, earlier in changes.flows])
+        return self._with_stages(changes, needed, stages)
 
-    def _check_repeatable(self, expressions: Iterable[Expression], is_append_only: bool) -> None:
-        """A row is removed by computing it again, and a user function may have another result by then."""
-        functions = self._algebra.functions
-        for node in () if is_append_only and not self._is_recomputed else (node for one in expressions for node in walk(one)):
-            if type(node) is FunctionCall and functions.kind(node.name) and functions.get(node.name).path != "internal":
-                hint = "Apply it in the query that reads the view, or first in CREATE TABLE AS SELECT."
-                rows = "rows that a subquery or a second window reads again" if is_append_only else "rows that can change"
-                raise unsupported(f"the user function {node.name} on {rows}", hint, node.position)
+    def _with_stages(self, changes: _Changes, needed: frozenset[Variable], stages: Sequence[Stage]) -> _Changes:
+        """The stages are filters, or they compute columns that do not depend on each other."""
+        stored = [stage for stage in stages if self._needs_stored_results([stage.expression], changes.is_append_only)]
+        plain = [stage for stage in stages if stage not in stored]
+        changes = changes.followed_by(plain)
+        if not stored:
+            return changes
+        expressions = [stage.expression for stage in stored]
+        columns = in_order(needed.union(filter(None, (stage.target for stage in plain)), variables_in(*expressions)))
+        if targets := [stage.target for stage in stored if stage.target is not None]:
+            return self._stored_calls(changes, columns, dict(zip(targets, expressions, strict=True)), has_table_functions=False)
+        test = all_of(expressions)
+        passes = self._algebra.variable_for(test, BOOLEAN)
+        return self._stored_calls(changes, columns, {passes: test}, has_table_functions=False).followed_by([Stage("filter", passes)])
+
+    def _stored_calls(
+        self, changes: _Changes, columns: list[Variable], values: Mapping[Variable, Expression], *, has_table_functions: bool
+    ) -> _Changes:
+        rows = Input(changes.flows, columns, len(columns), not changes.is_from_reader, changes.is_append_only)
+        return replace(changes, flows=self._add(StoredCallStep([rows], [*columns, *values], list(values.values()), has_table_functions)))
+
+    def _needs_stored_results(self, expressions: Sequence[Expression], is_append_only: bool) -> bool:
+        if self._is_recomputed:
+            self._check_repeatable(expressions, _RECOMPUTED)
+        return not is_append_only and any(user_calls(expressions, self._algebra.functions))
+
+    def _check_repeatable(self, expressions: Iterable[Expression], place: str) -> None:
+        """These expressions are computed twice, and a user function may have another result the second time."""
+        for call in user_calls(expressions, self._algebra.functions):
+            hint = "Apply it in the query that reads the view, or in another materialized view that this one reads."
+            raise unsupported(f"the user function {call.name} {place}", hint, call.position)
 
     def _scan(self, scan: Scan, needed: frozenset[Variable]) -> _Changes:
         source, is_table = scan.source, scan.source.key is not None
@@ -178,7 +208,8 @@ class Lowering:
         calls = list(explode.values.values())
         columns = in_order(needed.difference(explode.values) | variables_in(*calls))
         changes = self._lower(explode.input, frozenset(columns))
-        self._check_repeatable(calls, changes.is_append_only)
+        if self._needs_stored_results(calls, changes.is_append_only):
+            return self._stored_calls(changes, columns, explode.values, has_table_functions=True)
         rows = Input(changes.flows, columns, len(columns), not changes.is_from_reader, changes.is_append_only)
         return replace(changes, flows=self._add(ExplodeStep([rows], [*columns, *explode.values], calls)))
 
@@ -186,6 +217,8 @@ class Lowering:
         keys, calls = aggregate.keys, {result: call for result, call in aggregate.calls.items() if result in needed}
         arguments = frozenset(one for call in calls.values() for one in call.inputs)
         changes = self._lower(aggregate.input, arguments.union(keys))
+        if self._is_recomputed:
+            self._check_repeatable(filter(None, (call.folded for call in calls.values())), _RECOMPUTED)
         if aggregate.retention is not None and not changes.is_append_only:
             hint = "Aggregate the stream in a subquery with its own retention and join afterwards, or remove the retention."
             raise unsupported("a retention for rows that can change, such as those of a table or of a condition on NOW()", hint)
@@ -230,7 +263,7 @@ class Lowering:
     def _clock_test(self, test: ClockTest, needed: frozenset[Variable]) -> _Changes:
         columns = in_order(needed.difference([test.mark]) | {test.value})
         changes = self._lower(test.input, frozenset(columns))
-        self._check_repeatable([test.bound], is_append_only=False)
+        self._check_repeatable([test.bound], "in an expression of NOW()")
         rows = Input(changes.flows, columns, len(columns), not changes.is_from_reader, changes.is_append_only)
         outputs = [*columns, test.mark] if test.mark else columns
         step = ClockStep([rows], outputs, test.value, test.operator, test.bound, test.slack_ms, is_filter=test.mark is None)
@@ -254,9 +287,13 @@ class Lowering:
             changes = self._lower(side, columns.union(keys))
             inputs.append(replace(changes.grouped(keys, columns), key_width=width, is_local=tuple(keys[:width]) in changes.placements))
         is_append_only = all(one.is_append_only for one in inputs) and join.kind == "INNER"
-        self._check_repeatable(conditions, is_append_only)
+        later = [condition for condition in conditions if self._needs_stored_results([condition], is_append_only)]
+        if join.kind != "INNER":
+            self._check_repeatable(later, "in this condition of an outer join or a subquery")
+        conditions = [condition for condition in conditions if condition not in later]
         outputs = [*inputs[0].columns, *([join.mark] if join.mark else inputs[1].columns)]
         # The keys of a side that can be padded with NULLs do not show where a row is.
         placed = inputs if join.kind == "INNER" else [] if join.kind == "FULL" else inputs[:1]
-        step = JoinStep(inputs, outputs, join.kind, operators, conditions, needed)
-        return _Changes(self._add(step), [tuple(one.keys) for one in placed], is_append_only)
+        step = JoinStep(inputs, outputs, join.kind, operators, conditions, needed | variables_in(*later))
+        changes = _Changes(self._add(step), [tuple(one.keys) for one in placed], is_append_only)
+        return self._with_stages(changes, needed, [Stage("filter", condition) for condition in later])

@@ -155,9 +155,8 @@ def _record_key(unique_keys: Sequence[frozenset[Variable]], outputs: Sequence[Va
 def _check_supported(node: Node) -> None:
     match node:
         case ast.CommonTable() if node.is_recursive and reads(node.query, node.name):
-            raise unsupported("WITH RECURSIVE", "Write one join for each level, or run an ad hoc query.", node.position)
-        case ast.Join() if node.is_asof:
-            raise unsupported("ASOF JOIN", "Join on the inequality, and keep the latest match with ROW_NUMBER.", node.position)
+            joins = "FROM t a LEFT JOIN t b ON b.id = a.parent LEFT JOIN t c ON c.id = b.parent"
+            raise unsupported("WITH RECURSIVE", f"Run an ad hoc query, or write one join for each level: {joins}.", node.position)
         case ast.Within():
             raise unsupported("WITHIN", "Compare the ROWTIME columns in ON, or use CREATE STREAM AS SELECT.", node.position)
         case ast.Select() if node.partition_by:

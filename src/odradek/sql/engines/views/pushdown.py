@@ -16,6 +16,7 @@ from odradek.sql.engines.views.encoding import are_plain
 from odradek.sql.engines.views.plan import RANK_MAX, too_many_steps
 from odradek.sql.engines.views.relations import (
     Aggregate,
+    AsOfMatch,
     Call,
     Compute,
     Concatenation,
@@ -33,6 +34,7 @@ from odradek.sql.engines.views.relations import (
     in_order,
     variables_in,
 )
+from odradek.sql.engines.views.sessions import with_grouped_ends
 from odradek.sql.language.binder.conditions import all_of, conjuncts
 from odradek.sql.language.syntax import expressions as ast
 from odradek.sql.language.syntax.expressions import Comparison, Expression, Literal, Logical
@@ -65,6 +67,11 @@ class Pushdown:
                 if relation.last is None and not _is_top([relation], conditions):
                     return self.push(_windowed(relation.input, [relation]), conditions)
                 relation, conditions = _bounded(replace(relation, input=self.push(relation.input)), conditions)
+            case AsOfMatch(input=Concatenation() as both):
+                # A condition on the right rows would let an earlier one match.
+                below, conditions = _split(conditions, relation.left_columns)
+                left, right = relation.sides
+                relation = replace(relation, input=replace(both, parts=[self.push(left, below), self.push(right)]))
             case Windowed():
                 # Equal doubles and containers can still differ for a condition.
                 below, conditions = _split(conditions, {one for one in relation.partition if are_plain([one.type])})
@@ -72,7 +79,8 @@ class Pushdown:
             case Ranks():
                 relation = self._ranks(relation, conditions)
             case Aggregate():
-                relation = aggregate_early(replace(relation, input=self.push(relation.input)), self._algebra)
+                aggregate = aggregate_early(replace(relation, input=self.push(relation.input)), self._algebra)
+                relation = with_grouped_ends(aggregate, self._algebra)
             case Unary():
                 below, conditions = _split(conditions, relation.input.columns)
                 relation = replace(relation, input=self.push(relation.input, below))

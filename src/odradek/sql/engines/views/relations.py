@@ -48,6 +48,7 @@ class Call(NamedTuple):
 
     FIRST returns the first value in `order`. PARTIAL_SUM may exceed its type, and SUM_OF_COUNTS is 0 for no rows.
     FOLD applies the call `folded` to the values in `order`. It skips only the rows in which its last argument is NULL.
+    USER is the same for a user function. Its `folded` has the packed result for no rows as a further, last argument.
     """
 
     function: str
@@ -62,7 +63,11 @@ class Call(NamedTuple):
 
     @property
     def is_ordered(self) -> bool:
-        return self.function in ("FOLD", "PERCENTILE_CONT", "PERCENTILE_DISC")
+        return self.function in ("FOLD", "USER", "MODE", "PERCENTILE_CONT", "PERCENTILE_DISC")
+
+    @property
+    def is_fold(self) -> bool:
+        return self.function in ("FOLD", "USER")
 
     @property
     def inputs(self) -> tuple[Variable, ...]:
@@ -209,6 +214,22 @@ class Windowed(Unary):
     partition: Sequence[Variable]
     order: Sequence[SortKey]
     calls: Mapping[Variable, WindowCall]
+
+
+@dataclass(frozen=True, eq=False)
+class AsOfMatch(Windowed):
+    """The window of `as_of`. Its input concatenates the left and the right rows, and only the left ones are read afterwards."""
+
+    left_columns: frozenset[Variable]
+
+    @property
+    def sides(self) -> Sequence[Relation]:
+        assert isinstance(self.input, Concatenation)
+        return self.input.parts
+
+
+class SessionEnds(Windowed):
+    """Adds the last time of each row's session."""
 
 
 @dataclass(frozen=True, eq=False)

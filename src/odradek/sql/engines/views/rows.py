@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import final
+from typing import NamedTuple, final
 
 from odradek.sql.engines.views.algebra import EQUALITIES, Algebra
+from odradek.sql.engines.views.domains import apply_inequalities
 from odradek.sql.engines.views.relations import (
     Aggregate,
     Call,
@@ -26,6 +27,13 @@ from odradek.sql.language.syntax.queries import OrderItem
 from odradek.sql.language.types.sql_types import BIGINT, STRING
 
 
+class AsOf(NamedTuple):
+    """What each outer row takes from the rows up to its bound: the results of `calls`, or else the nearest row by `ties`."""
+
+    calls: Mapping[Variable, Call] | None = None
+    ties: Sequence[SortKey] = ()
+
+
 @final
 class Rows:
     """Each method replaces `relation` with one that is built on it.
@@ -43,6 +51,8 @@ class Rows:
         # A correlated aggregate without GROUP BY has a row even where `relation` has none. This then holds its HAVING conditions, which
         # must be evaluated after an outer join, like its outputs.
         self.total_conditions: list[Expression] | None = None
+        # Set if the subquery's aggregate or its LIMIT 1 is left to an as-of join with the outer query.
+        self.as_of: AsOf | None = None
 
     def compute(self, expressions: Iterable[Expression]) -> list[Variable]:
         self.require_all_rows()
@@ -67,12 +77,13 @@ class Rows:
         self.relation = filtered(self.relation, [one for one in conditions if variables_in(one) <= self.relation.columns])
 
     def _correlation_keys(self) -> list[Variable]:
+        apply_inequalities(self)
         keys: list[Variable] = []
         for index, condition in enumerate(self.correlation):
             if variables_in(condition) & self.relation.columns:
                 found = self.algebra.across(condition, self.relation.columns)
                 if found is None or found.operator not in EQUALITIES:
-                    raise unsupported_correlation("outside an equality in a scalar, grouped or limited subquery", condition.position)
+                    raise unsupported_correlation("in this condition of a scalar, grouped or limited subquery", condition.position)
                 keys += self.compute([found.left])
                 self.correlation[index] = replace(found, left=keys[-1])
         return keys

@@ -6,16 +6,15 @@ plan continues only if it gets the same fingerprint again.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final, final
 
-from odradek.sql.engines.views import grouping, subqueries, windowing
-from odradek.sql.engines.views.algebra import NULL, Algebra
+from odradek.sql.engines.views import as_of, grouping, ordered_aggregates, sessions, subqueries, unnesting, windowing
+from odradek.sql.engines.views.algebra import NULL, TRUE, Algebra, when
 from odradek.sql.engines.views.domains import copy_columns, equated_columns, substituted
 from odradek.sql.engines.views.relations import (
     Call,
-    Compute,
     Explode,
     Join,
     OneRow,
@@ -27,13 +26,14 @@ from odradek.sql.engines.views.relations import (
     unsupported_correlation,
     variables_in,
 )
-from odradek.sql.engines.views.rows import Rows
+from odradek.sql.engines.views.rows import AsOf, Rows
 from odradek.sql.language.binder import tree
-from odradek.sql.language.binder.conditions import VOLATILE, conjuncts
+from odradek.sql.language.binder.conditions import VOLATILE, all_of, conjuncts
 from odradek.sql.language.binder.lowering import lowered
 from odradek.sql.language.binder.row_order import is_unsorted_collection, sources_in_order
 from odradek.sql.language.syntax import queries as ast
 from odradek.sql.language.syntax.expressions import ColumnRef, Expression, FunctionCall, Literal, walk
+from odradek.sql.language.syntax.time_windows import SESSION_LAST, SESSION_START
 from odradek.sql.language.types.sql_types import BIGINT, DATE, TIMESTAMP, TIMESTAMP_TZ, TIMESTAMP_US
 
 _SUBQUERIES: Final = (ast.ScalarSubquery, ast.InSubquery, ast.Exists)
@@ -51,7 +51,12 @@ class Shared:
 
 @final
 class SelectPlanner:
-    def __init__(self, select: tree.Select, shared: Shared, rows_of: Callable[[tree.Scan | tree.Query], Rows]) -> None:
+    """With `allows_as_of`, the caller must handle `Rows.as_of`."""
+
+    def __init__(
+        self, select: tree.Select, shared: Shared, rows_of: Callable[[tree.Scan | tree.Query], Rows], *, allows_as_of: bool = False
+    ) -> None:
+        self._allows_as_of = allows_as_of
         self.rows = Rows(shared.algebra, OneRow(), has_text_times=select.has_text_times)
         self._select = select
         self._shared = shared
@@ -65,9 +70,14 @@ class SelectPlanner:
 
     def plan(self) -> Rows:
         select, rows, window = self._select, self.rows, self._select.time_window
-        sources = {item: self._source(item) for item in select.sources}
-        for item, right in sources.items():
-            self._join(item, right)
+        # A lateral subquery can need a domain of the rows before it.
+        laterals = [] if self._algebra.keeps_first_rules else [item for item in select.sources[1:] if item.is_lateral]
+        sources = {item: self._source(item, self._rows_of(item.relation)) for item in select.sources if item not in laterals}
+        for item in select.sources:
+            if item in laterals:
+                self._join_lateral(item)
+            else:
+                self._join(item, sources[item])
         if window is not None and not window.is_session:
             start = grouping.add_windows(rows, window.definition, self._value(window.time))
             self._values[window.start] = start
@@ -96,6 +106,10 @@ class SelectPlanner:
             order = _order_items(select.order_by, value_of)
         if select.distinct_on:
             rows.relation = rows.ranked("ROW_NUMBER", list(map(value_of, select.distinct_on)), order, last=1)
+        if self._allows_as_of and select.limit == 1 and not select.offset and rows.total_conditions is None:
+            rows.as_of = as_of.nearest_row(rows, order)
+            if rows.as_of is not None:
+                return
         rows.limit(select, order)
 
     def _output(self, scalar: tree.Scalar) -> Expression:
@@ -104,14 +118,66 @@ class SelectPlanner:
         outputs = dict(zip(self._select.outputs, self.rows.outputs, strict=True))
         return _named_as(scalar.written, outputs[scalar])
 
-    def _source(self, item: tree.FromItem) -> Rows:
-        rows = self._rows_of(item.relation)
+    def _source(self, item: tree.FromItem, rows: Rows) -> Rows:
         self._values.update(zip(item.fields, rows.compute(rows.outputs), strict=True))
         return rows
 
+    def _inner_rows(self, query: tree.Scan | tree.Query, *, allows_as_of: bool) -> Rows:
+        if allows_as_of and isinstance(query, tree.Select):
+            return SelectPlanner(query, self._shared, self._rows_of, allows_as_of=True).plan()
+        return self._rows_of(query)
+
+    def _join_lateral(self, item: tree.FromItem) -> None:
+        rows, around = self.rows, self._algebra.enclosing
+        keeps_only_left = item.join_kind in ("INNER", "CROSS", "LEFT") and not item.is_asof
+        self._algebra.enclosing = [*around, rows.relation]
+        right = self._inner_rows(item.relation, allows_as_of=keeps_only_left)
+        is_single_row = keeps_only_left and subqueries.has_single_row(right)
+        if is_single_row:
+            used = variables_in(*right.correlation) - right.relation.columns
+            right.correlation = substituted(right.correlation, copy_columns(rows, used - rows.relation.columns))
+        elif right.total_conditions is None and unnesting.unnested(right.relation, rows.relation) is None:
+            right.outputs = substituted(right.outputs, copy_columns(right, variables_in(*right.outputs) - right.relation.columns))
+        self._algebra.enclosing = around
+        if is_single_row:
+            self._join_single_row(item, right)
+        else:
+            self._join(item, self._source(item, right))
+
+    def _join_single_row(self, item: tree.FromItem, right: Rows) -> None:
+        rows = self.rows
+        conditions, outputs = subqueries.single_row(rows, right)
+        columns = rows.compute(outputs)
+        self._values.update(zip(item.fields, columns, strict=True))
+        if item.join_kind != "LEFT":
+            rows.filter(conditions)
+            self._filter(item.conditions)
+        elif tests := [test for test in map(self._value, item.conditions) if test != TRUE]:
+            self._values.update(zip(item.fields, rows.compute(when(all_of(tests), column) for column in columns), strict=True))
+            self._subqueries.clear()
+
+    def _join_as_of(self, item: tree.FromItem, right: Rows) -> None:
+        position = item.conditions[0].written.position
+        if item.join_kind not in ("INNER", "LEFT"):
+            raise unsupported(f"ASOF {item.join_kind} JOIN", "Use ASOF JOIN or ASOF LEFT JOIN.", position)
+        is_usable = not (right.correlation or any(map(_has_subquery, item.conditions)))
+        if is_usable:
+            right.correlation = [part for condition in item.conditions for part in conjuncts(self._value(condition))]
+        if not (is_usable and as_of.is_as_of(right)):
+            hint = "Compare the two sides with one inequality and any equalities. Put other conditions in a subquery or in WHERE."
+            raise unsupported("this condition of an ASOF JOIN", hint, position)
+        if not variables_in(*right.correlation) <= self.rows.relation.columns | right.relation.columns:
+            raise unsupported_correlation("in the ON of an ASOF JOIN", position)
+        has_match = as_of.join_as_of(self.rows, right, AsOf())
+        if item.join_kind == "INNER":
+            self.rows.filter([has_match])
+
     def _join(self, item: tree.FromItem, right: Rows) -> None:
+        if item.is_asof:
+            self._join_as_of(item, right)
+            return
         rows, kind = self.rows, item.join_kind or "INNER"
-        unnested = _unnested(right.relation, rows.relation)
+        unnested = unnesting.unnested(right.relation, rows.relation)
         if kind in ("INNER", "CROSS"):
             if unnested is not None:
                 rows.relation = unnested
@@ -121,7 +187,10 @@ class SelectPlanner:
             self._filter(item.conditions)
             return
         if unnested is not None and item.is_lateral:
-            raise unsupported("an outer join with a table function", "Use CROSS JOIN, and add the rows without elements with UNION ALL.")
+            if kind != "LEFT" or any(map(_has_subquery, item.conditions)):
+                raise unnesting.unsupported_outer_join("that is not a LEFT JOIN, or has a subquery in ON")
+            unnesting.left_join(rows, right.relation, [*right.correlation, *map(self._value, item.conditions)])
+            return
         if kind != "LEFT" and (rows.correlation or right.correlation):
             raise unsupported_correlation(f"in an input of a {kind} JOIN")
         self._outer_join, right.has_text_times = (kind, right), rows.has_text_times
@@ -170,16 +239,27 @@ class SelectPlanner:
                 result, simplified = grouping.aggregate_call(rows, call, self._in_input_order(call))
                 calls[result] = simplified
             results[call.result] = result
+        shown: Sequence[Expression]
         if clause.sets or groupings:
             sets = [[indexes[key] for key in (*members, *starts)] for members in clause.sets or [clause.keys]]
             shown = grouping.group_by_sets(rows, values, sets, calls, groupings, self._retention(values))
+        elif self._allows_as_of and not keys and (running := as_of.running_calls(rows, calls)):
+            shown, rows.as_of, rows.total_conditions = [], running, []
         else:
-            shown = rows.group(values, calls, is_total=not keys, retention=self._retention(values))
+            shown = self._group_by(values, calls)
         self._values.update(zip([key.result for key in keys], shown, strict=True))
         for target, result in results.items():
-            self._values[target] = result if rows.total_conditions is None else grouping.after_outer_join(result, calls[result])
+            value = result if rows.total_conditions is None else grouping.after_outer_join(result, calls[result])
+            self._values[target] = ordered_aggregates.unwrapped(value, target.type, self._algebra)
         if window is not None and not window.is_session:
             self._values[ends[0].result] = grouping.window_end(rows, window.definition, shown[-1])
+
+    def _group_by(self, keys: Sequence[Variable], calls: Mapping[Variable, Call]) -> list[Expression]:
+        """The end of a window follows from its start, so it is computed once for each group."""
+        ends = {} if self._algebra.keeps_first_rules else grouping.shifted_keys(self.rows.relation, keys)
+        own = [key for key in keys if key not in ends]
+        shown = dict(zip(own, self.rows.group(own, calls, is_total=not keys, retention=self._retention(own)), strict=True))
+        return [ends.get(key) or shown[key] for key in keys]
 
     def _retention(self, keys: Sequence[Variable]) -> Retention | None:
         time_window, retention_ms = self._select.time_window, self._shared.retention_ms
@@ -229,6 +309,8 @@ class SelectPlanner:
     def _window_functions(self, windows: Sequence[tree.WindowCall]) -> None:
         # All arguments come first, because a subquery in one of them can add keys to the correlation.
         calls = {window: self._with_arguments(window.call, window) for window in windows}
+        bounds = {window: calls.pop(window) for window in windows if window.call.name in (SESSION_START, SESSION_LAST)}
+        self._values.update(sessions.add_bounds(self.rows, bounds))
         if all(call.name in windowing.RANKS for call in calls.values()):
             self._values.update(windowing.add_ranks(self.rows, calls))
         else:
@@ -277,17 +359,24 @@ class SelectPlanner:
             query = replace(query, distinct=False)
         operands = [self._value(subquery.operand)] if isinstance(subquery, tree.AnySubquery) else []
         around = self._algebra.enclosing
-        self._algebra.enclosing = [*around, rows.relation, *([self._outer_join[1].relation] if self._outer_join else [])]
-        inner = self._rows_of(query)
+        self._algebra.enclosing = [*around, *self._own_relations()]
+        inner = self._inner_rows(query, allows_as_of=isinstance(subquery, tree.ScalarSubquery))
         # The operand of a correlated aggregate is compared after the join.
         used = variables_in(*inner.correlation, *operands * (inner.total_conditions is None)) - inner.relation.columns
         rows = self._rows_for(used, subquery)
         copies = copy_columns(rows, used - rows.relation.columns)
         operands, inner.correlation = substituted(operands, copies), substituted(inner.correlation, copies)
-        self._algebra.enclosing = around
+        # The join can need a domain of the copies.
+        self._algebra.enclosing = self._own_relations()
         if isinstance(subquery, tree.AnySubquery):
-            return subqueries.quantified(rows, inner, operands[0], subquery, is_filter=is_filter)
-        return subqueries.exists(rows, inner) if isinstance(subquery, tree.Exists) else subqueries.scalar(rows, inner)
+            value = subqueries.quantified(rows, inner, operands[0], subquery, is_filter=is_filter)
+        else:
+            value = subqueries.exists(rows, inner) if isinstance(subquery, tree.Exists) else subqueries.scalar(rows, inner)
+        self._algebra.enclosing = around
+        return value
+
+    def _own_relations(self) -> list[Relation]:
+        return [self.rows.relation, *([self._outer_join[1].relation] if self._outer_join else [])]
 
     def _rows_for(self, used: frozenset[Variable], subquery: tree.Subquery) -> Rows:
         """Return the rows to which a subquery is joined. A domain would repeat or drop the rows that an outer join preserves."""
@@ -299,15 +388,6 @@ class SelectPlanner:
             hint = "Correlate it with only one side of the join, or use a LEFT JOIN and add the other unmatched rows with UNION ALL."
             raise unsupported(f"a subquery in the ON of a {kind} JOIN that uses one side and further columns", hint, subquery.position)
         return rows
-
-
-def _unnested(relation: Relation, rows: Relation, *, must_correlate: bool = False) -> Relation | None:
-    """If a relation only calls table functions, and perhaps selects the fields of their results, return it with `rows` as its input."""
-    if isinstance(relation, Compute) and (inner := _unnested(relation.input, rows, must_correlate=True)):
-        return replace(relation, input=inner)
-    if isinstance(relation, Explode) and isinstance(relation.input, OneRow):
-        return replace(relation, input=rows) if variables_in(*relation.values.values()) or not must_correlate else None
-    return None
 
 
 def _named_as(written: Expression, value: Expression) -> Expression:
@@ -323,4 +403,8 @@ def _order_items(keys: Iterable[tree.SortKey], value_of: Callable[[tree.Scalar],
 
 def _subqueries_last(conditions: Iterable[tree.Scalar]) -> list[tree.Scalar]:
     """A domain uses the equalities that precede its subquery."""
-    return sorted(conditions, key=lambda condition: any(isinstance(node, _SUBQUERIES) for node in walk(condition.written)))
+    return sorted(conditions, key=_has_subquery)
+
+
+def _has_subquery(condition: tree.Scalar) -> bool:
+    return any(isinstance(node, _SUBQUERIES) for node in walk(condition.written))

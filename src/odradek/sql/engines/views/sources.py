@@ -53,6 +53,10 @@ class ViewSource:
         return tuple(column.name for column in columns) if source.kind == "TABLE" else None
 
     @property
+    def is_table(self) -> bool:
+        return self.key is not None
+
+    @property
     def primary_key(self) -> Sequence[Column]:
         """The columns that determine all others, for GROUP BY."""
         source = self.definition

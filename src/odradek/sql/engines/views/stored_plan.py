@@ -19,6 +19,7 @@ from typing import Any, Final
 from odradek.sql.engines.views import plan, relations
 from odradek.sql.engines.views.plan import FORMAT_VERSION, ViewPlan
 from odradek.sql.engines.views.sources import ViewSource
+from odradek.sql.engines.views.stored_calls import StoredCallStep
 from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog import model
 from odradek.sql.language.formats.spec import FormatSpec
@@ -81,6 +82,7 @@ CLASSES: Final[Mapping[str, type]] = {
     "ReadStep": plan.ReadStep,
     "TableStep": plan.TableStep,
     "ExplodeStep": plan.ExplodeStep,
+    "StoredCallStep": StoredCallStep,
     "AggregateStep": plan.AggregateStep,
     "JoinStep": plan.JoinStep,
     "TopStep": plan.TopStep,

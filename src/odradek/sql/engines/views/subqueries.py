@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from odradek.sql.engines.views.algebra import FALSE, NULL, TRUE, when
+from odradek.sql.engines.views.as_of import join_as_of
 from odradek.sql.engines.views.relations import (
     Aggregate,
     Call,
     Compute,
     Join,
+    OneRow,
     Relation,
     SingleValue,
     SortKey,
@@ -29,6 +31,9 @@ def scalar(outer: Rows, inner: Rows) -> Expression:
     algebra, (output,) = outer.algebra, inner.outputs
     if inner.total_conditions is not None:
         return _of_total(outer, inner, output if variables_in(output) else Cast(output, algebra.type(output) or STRING), None)
+    if inner.as_of is not None:
+        _, (value,) = single_row(outer, inner)
+        return value if algebra.type(value) else Cast(value, STRING)
     # An output with outer columns can be computed only after the join.
     is_deferred = not variables_in(output) <= inner.relation.columns
     values = inner.compute([TRUE, *in_order(variables_in(output) & inner.relation.columns)] if is_deferred else [output])
@@ -42,6 +47,27 @@ def scalar(outer: Rows, inner: Rows) -> Expression:
     joined = Join("LEFT", outer.relation, inner.relation, inner.correlation)
     outer.relation = Compute(joined, {single: SingleValue("SINGLE_VALUE", (count, picked[value]))})
     return when(single, rewrite(output, lambda node: picked.get(node) if isinstance(node, Variable) else None)) if is_deferred else single
+
+
+def has_single_row(inner: Rows) -> bool:
+    """Whether `single_row` can join a subquery."""
+    return inner.as_of is not None or inner.total_conditions is not None or (isinstance(inner.relation, OneRow) and not inner.correlation)
+
+
+def single_row(outer: Rows, inner: Rows) -> tuple[list[Expression], list[Expression]]:
+    """Return the conditions under which the subquery has its row, and its outputs, which are otherwise NULL."""
+    conditions: list[Expression] = []
+    padded: frozenset[Variable] = frozenset()
+    if inner.total_conditions is not None:
+        _join_totals(outer, inner)
+        conditions = inner.total_conditions
+    elif inner.as_of is not None:
+        conditions, padded = [join_as_of(outer, inner, inner.as_of)], inner.relation.columns
+
+    def guarded(output: Expression) -> Expression:
+        return when(all_of(conditions), output) if conditions and output not in padded and outer.algebra.type(output) else output
+
+    return conditions, list(map(guarded, inner.outputs))
 
 
 def exists(outer: Rows, inner: Rows) -> Expression:
@@ -72,8 +98,15 @@ def quantified(outer: Rows, inner: Rows, operand: Expression, subquery: AnySubqu
 
 
 def _of_total(outer: Rows, inner: Rows, value: Expression, default: Expression | None) -> Expression:
-    outer.relation = Join("LEFT", outer.relation, inner.relation, inner.correlation)
+    _join_totals(outer, inner)
     return when(all_of(inner.total_conditions), value, default) if inner.total_conditions else value
+
+
+def _join_totals(outer: Rows, inner: Rows) -> None:
+    if inner.as_of is None:
+        outer.relation = Join("LEFT", outer.relation, inner.relation, inner.correlation)
+    else:
+        join_as_of(outer, inner, inner.as_of)
 
 
 def _mark(outer: Rows, inner: Relation, conditions: Sequence[Expression]) -> Variable:

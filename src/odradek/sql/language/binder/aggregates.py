@@ -7,14 +7,14 @@ from decimal import Decimal
 from typing import NamedTuple
 
 from odradek.sql.errors import SqlError
-from odradek.sql.language.binder.comparable import require_comparable
+from odradek.sql.language.binder.comparable import is_comparable, is_container, require_comparable
 from odradek.sql.language.binder.scalars import ScalarBinder
 from odradek.sql.language.binder.tree import AggregateCall, Field, Operand, Scalar, SortKey
 from odradek.sql.language.expressions.checker import Checker
 from odradek.sql.language.expressions.coercion import widens
 from odradek.sql.language.expressions.typed import Typed
 from odradek.sql.language.functions.accumulator import Accumulator
-from odradek.sql.language.functions.aggregate_forms import USER_FORM, AggregateForm, InDuckDb, aggregate_form
+from odradek.sql.language.functions.aggregate_forms import USER_FORM, AggregateForm, InDuckDb, InView, aggregate_form
 from odradek.sql.language.functions.signatures import FunctionKind
 from odradek.sql.language.functions.standard.library import CATEGORY
 from odradek.sql.language.syntax.expressions import ColumnRef, Expression, FunctionCall, Literal
@@ -42,6 +42,8 @@ def bind_aggregate(call: AnalyticCall, scalars: ScalarBinder) -> AggregateCall:
     order_by = scalars.sort_keys(call.order_by)
     arguments = [scalars.value(argument) for argument in call.arguments]
 
+    if form.in_view in (InView.FIRST_VALUE, InView.LAST_VALUE):
+        order_by = _with_tie_breaker(call, order_by, arguments)
     if form.signature and functions.kind(call.name) is None:
         overload = _by_signature(call, form, arguments, order_by)
         is_postgres_overload = functions.dialect.is_standard
@@ -81,6 +83,14 @@ def operands_of(call: AnalyticCall, values: Sequence[Scalar], parameters: Sequen
             raise SqlError(message, value.written.position, _cast_hint(value.written, wanted))
         operands.append(Operand(value, wanted or value.type))
     return operands
+
+
+def _with_tie_breaker(call: AnalyticCall, order_by: Sequence[SortKey], arguments: Sequence[Scalar]) -> list[SortKey]:
+    """Among rows with equal sort keys, the value decides. A view and an ad hoc query then pick the same one."""
+    if not order_by:
+        raise SqlError(f"{call.name} needs ORDER BY or OVER.", call.position, f"Write {call.name}(x ORDER BY time).")
+    sortable = [value for value in arguments if value.type is not None and is_comparable(value.type) and not is_container(value.type)]
+    return [*order_by, *(SortKey(value, descending=False, nulls_first=False) for value in sortable)]
 
 
 def _registered(call: AnalyticCall, arguments: Sequence[Scalar], scalars: ScalarBinder) -> _Overload:

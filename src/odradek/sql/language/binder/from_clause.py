@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import NamedTuple, final
 
 from odradek.changes.source_types import SourceType
-from odradek.sql.errors import SqlError
+from odradek.sql.errors import Position, SqlError
 from odradek.sql.language.binder.conditions import conjuncts
 from odradek.sql.language.binder.converted_columns import fields_of
 from odradek.sql.language.binder.names import NamedColumns, Namespace
@@ -133,6 +133,15 @@ class FromClause:
         if isinstance(entry.item.relation, Scan):
             entry.item.relation.used.add(index)
         return entry.item.fields[index]
+
+    def record_time(self, position: Position | None) -> Expression:
+        """As in a persistent query, a joined row has the time of its stream, or the latest one of several. Its names are not resolved."""
+        items = [entry.item for entry in self._by_alias.values() if "ROWTIME" in entry.column_names and not entry.item.is_asof]
+        streams = [item for item in items if not (isinstance(item.relation, Scan) and getattr(item.relation.table, "is_table", False))]
+        times = tuple(ColumnRef("ROWTIME", item.alias, position=position) for item in streams or items)
+        if len(times) > 1:
+            return FunctionCall("GREATEST", times, position=position)
+        return times[0] if times else ColumnRef("ROWTIME", position=position)
 
     def is_whole_key(self, expression: Expression) -> bool:
         """Whether it is the only key column of its table. No two of its values are then equal in any collation."""

@@ -45,6 +45,7 @@ from odradek.sql.language.syntax.queries import (
     Subquery,
     Union,
 )
+from odradek.sql.language.syntax.time_windows import WINDOW_COLUMN_NAMES
 from odradek.sql.language.types.schema import Column
 from odradek.sql.language.types.sql_types import INTEGER, STRING, SqlType, has_spellings
 from odradek.sql.sqlstates import (
@@ -181,6 +182,7 @@ class Binder:
                 relation.position,
                 sqlstate=INVALID_COLUMN_REFERENCE,
             )
+        _check_window_columns(relation, inner.columns[:width])
         without_alias = inner.columns[len(relation.columns) :]
         names = unique_names([*relation.columns, *(column.name for column in without_alias)])
         labels = [*(relation.labels or map(unfolded, relation.columns)), *(column.label for column in without_alias)]
@@ -319,6 +321,15 @@ class Binder:
 
 def reads(query: Query, name: str) -> bool:
     return any(isinstance(one, SourceRef) and one.schema is None and matching(one.name, [name]) for one in nodes_of(query))
+
+
+def _check_window_columns(relation: Subquery, columns: Sequence[Column]) -> None:
+    """The name of a window's bound would otherwise mean the source's column."""
+    added = WINDOW_COLUMN_NAMES[: relation.window_column_count]
+    for column in columns[: -len(added)] if added else ():
+        if column.name.upper() in added:
+            message = f"The source of this window already has a column named {column.standard_name}."
+            raise SqlError(message, relation.position, "Rename it in a subquery.", sqlstate=DUPLICATE_ALIAS)
 
 
 def _check_single_evaluation(cte: CommonTable, query: Query) -> None:

@@ -166,7 +166,7 @@ class SelectBinder:
                 raise SqlError("A SESSION window cannot have grouping sets.", window.position, "Combine several queries with UNION ALL.")
         elif not 0 < (window.advance or window.size).ms <= window.size.ms:
             raise SqlError("A window's ADVANCE BY must be positive and at most its SIZE.", window.position)
-        time = self._references.bind(ColumnRef("ROWTIME", position=window.position))
+        time = self._references.bind(self.sources.record_time(window.position))
         start, end = self._references.add_window_bounds()
         return tree.TimeWindow(window, self.inputs.scalars("WINDOW").value(time), start, end)
 

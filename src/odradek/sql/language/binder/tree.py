@@ -28,7 +28,7 @@ from odradek.sql.language.types.sql_types import SqlType
 
 
 class Table(Protocol):
-    """A topic, stream, table or view. A followed table also has `primary_key` and `upstream`, as in the catalog."""
+    """A topic, stream, table or view. A declared one also has `is_table`, `primary_key` and `upstream`, as in the catalog."""
 
     @property
     def columns(self) -> Sequence[Column]: ...

@@ -18,7 +18,8 @@ from odradek.sql.language.functions.registry import Functions
 from odradek.sql.language.functions.standard.intervals import DAY, parts
 from odradek.sql.language.functions.standard.text_forms import whole_milliseconds
 from odradek.sql.language.syntax.expressions import Cast, Interval, Literal
-from odradek.sql.language.syntax.queries import AnalyticCall, FrameBound, Over
+from odradek.sql.language.syntax.queries import AnalyticCall, FrameBound, OrderItem, Over
+from odradek.sql.language.syntax.time_windows import SESSION_LAST, SESSION_START
 from odradek.sql.language.types.sql_types import (
     BIGINT,
     DATE,
@@ -40,7 +41,7 @@ from odradek.sql.sqlstates import UNDEFINED_OBJECT, WINDOWING_ERROR
 _FUNCTIONS: Final[Mapping[str, tuple[SqlType | None, ...]]] = {
     **dict.fromkeys(("ROW_NUMBER", "RANK", "DENSE_RANK"), (BIGINT,)),
     **dict.fromkeys(("PERCENT_RANK", "CUME_DIST"), (DOUBLE,)),
-    **dict.fromkeys(("FIRST_VALUE", "LAST_VALUE"), (None, None)),
+    **dict.fromkeys(("FIRST_VALUE", "LAST_VALUE", SESSION_START, SESSION_LAST), (None, None)),
     **dict.fromkeys(("LAG", "LEAD"), (None, BIGINT, None, None)),
     "NTILE": (BIGINT, BIGINT),
     "NTH_VALUE": (None, BIGINT, None),
@@ -82,6 +83,8 @@ def bind_window_call(call: AnalyticCall, scalars: ScalarBinder) -> tree.WindowCa
         require_comparable(key.type)
     order_by = scalars.sort_keys(over.order_by)
     key_type = order_by[0].value.type if len(order_by) == 1 else None
+    if call.name in (SESSION_START, SESSION_LAST):
+        _check_session(call, key_type)
     sort_type = None
     if key_type in (DATE, STRING) and any(isinstance(bound.distance, Interval) for bound in over.bounds):
         sort_type = TIMESTAMP
@@ -99,6 +102,20 @@ def bind_window_call(call: AnalyticCall, scalars: ScalarBinder) -> tree.WindowCa
         bounds=bounds,
         exclusion=over.exclusion,
     )
+
+
+def _check_session(call: AnalyticCall, time_type: SqlType | None) -> None:
+    """Only the call that SESSION in FROM becomes has a meaning."""
+    match call:
+        case AnalyticCall(
+            arguments=(time,),
+            over=Over(order_by=(OrderItem(key, False, False),), bounds=(FrameBound("PRECEDING", Interval()), FrameBound("CURRENT ROW"))),
+        ) if time == key:
+            if time_type not in (TIMESTAMP, TIMESTAMP_US, TIMESTAMP_TZ):
+                raise SqlError(f"SESSION needs a timestamp, not {time_type}.", time.position, "Cast the column in a subquery.")
+        case _:
+            hint = "Write FROM SESSION(source PARTITION BY key, time_column, gap)."
+            raise NotSupported(f"This call of {call.name} is not supported.", call.position, hint)
 
 
 def _function(call: AnalyticCall, scalars: ScalarBinder) -> tree.Call:

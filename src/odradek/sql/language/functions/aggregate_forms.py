@@ -56,6 +56,12 @@ class InView(Enum):
     ANY_VALUE = auto()
     PERCENTILE_CONT = auto()
     PERCENTILE_DISC = auto()
+    MODE = auto()
+    # The value of the first or last row by ORDER BY, even if it is NULL.
+    FIRST_VALUE = auto()
+    LAST_VALUE = auto()
+    # Stores the state of a user's accumulator, and its result.
+    USER = auto()
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,7 +105,9 @@ _ROWS: Final = {
     "LATEST_BY_OFFSET": AggregateForm(InDuckDb.BY_OFFSET, duckdb_name="LAST", view_hint="Use ARG_MAX(x, ROWTIME)."),
     "TOPK": AggregateForm(InDuckDb.TOP, ordered_argument=0, view_hint=_RANK_HINT),
     "TOPKDISTINCT": AggregateForm(InDuckDb.ACCUMULATOR_OF_SET, ordered_argument=0, view_hint=_RANK_HINT),
-    "MODE": AggregateForm(InDuckDb.DIRECT, signature=(None, None), is_within_group=True),
+    "FIRST_VALUE": AggregateForm(InDuckDb.DIRECT, InView.FIRST_VALUE, "FIRST", (None, None)),
+    "LAST_VALUE": AggregateForm(InDuckDb.DIRECT, InView.LAST_VALUE, "LAST", (None, None)),
+    "MODE": AggregateForm(InDuckDb.DIRECT, InView.MODE, signature=(None, None), is_within_group=True),
     "MEDIAN": AggregateForm(InDuckDb.DIRECT, InView.PERCENTILE_CONT),
     "QUANTILE_CONT": AggregateForm(InDuckDb.PERCENTILE, InView.PERCENTILE_CONT, signature=_OF_TWO_DOUBLES),
     "QUANTILE_DISC": AggregateForm(InDuckDb.PERCENTILE, InView.PERCENTILE_DISC, signature=(None, DOUBLE, None)),
@@ -115,8 +123,7 @@ _ROWS: Final = {
 }
 FORMS: Final[Mapping[str, AggregateForm]] = {name: form for names, form in _ROWS.items() for name in names.split()}
 _DEFAULT_FORM: Final = AggregateForm(in_view=InView.FOLD)
-# A view removes a result by computing it again, and a user function may have another result by then.
-USER_FORM: Final = AggregateForm()
+USER_FORM: Final = AggregateForm(in_view=InView.USER)
 
 
 def function_kind(name: str, functions: Functions) -> FunctionKind | None:

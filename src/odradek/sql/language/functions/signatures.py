@@ -113,6 +113,8 @@ class Function:
     author: str = "Odradek"
     version: str = ""
     path: str = "internal"
+    # For a user function, it changes when its files are edited.
+    code_digest: str = ""
     # Set for a built-in function that ksqlDB does not have. A user function may take its name.
     is_addition: bool = False
     # The declarations and examples that the reference shows.

@@ -7,6 +7,7 @@ Every value that it returns is checked against the declared type.
 from __future__ import annotations
 
 import datetime
+import hashlib
 import importlib
 import inspect
 import itertools
@@ -15,6 +16,7 @@ import sys
 import types
 import typing
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
 from decimal import Decimal
 from pathlib import Path
 from typing import Any, Final, TypeVar, overload
@@ -72,7 +74,8 @@ class _Decorator:
                 raise SqlError(f"Invalid user function {sql_name}: {error}") from error
             category = "OTHER" if self._kind is FunctionKind.SCALAR else self._kind.value
             path = getattr(sys.modules.get(target.__module__), "__file__", None) or target.__module__
-            setattr(target, _DEFINITION, Function(sql_name, self._kind, category, description, signatures, author, version, path))
+            digest = _code_digest([Path(path)])
+            setattr(target, _DEFINITION, Function(sql_name, self._kind, category, description, signatures, author, version, path, digest))
             return target
 
         return define if target is None else define(target)
@@ -108,7 +111,20 @@ def load_folder(folder: Path) -> list[object]:
         except Exception as error:
             raise SqlError(f"Cannot load the user functions in {path}: {type(error).__name__}: {error}") from error
         found |= {id(each): each for each in vars(module).values() if _DEFINITION in getattr(each, "__dict__", ())}
+    # A function can import any of the other files.
+    digest = _code_digest(sorted(folder.glob("*.py")))
+    for decorated in found.values():
+        definition_of(decorated).code_digest = digest
     return list(found.values())
+
+
+def _code_digest(paths: Iterable[Path]) -> str:
+    digest = hashlib.blake2b(digest_size=8)
+    for path in paths:
+        # A function that was defined interactively has no file.
+        with suppress(OSError):
+            digest.update(path.read_bytes())
+    return digest.hexdigest()
 
 
 def _sql_type(annotation: Any) -> SqlType:

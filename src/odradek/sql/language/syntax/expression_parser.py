@@ -251,15 +251,7 @@ class ExpressionParser:
             if cursor.at("("):
                 # The precision in `DAY (3)` only limits the digits of the literal.
                 cursor.enclosed(cursor.number)
-        ms = months = index = 0
-        while index == 0 or index < len(text):
-            part = _INTERVAL_PART.match(text, index)
-            unit = part and _INTERVAL_UNITS.get(part.group(2).upper().removesuffix("S"))
-            if not part or not unit:
-                hint = "Use whole years, quarters, months, weeks, days, hours, minutes, seconds or milliseconds."
-                raise SqlError(f"Invalid interval: '{text[:80]}'", position, hint)
-            ms, months, index = ms + int(part.group(1)) * unit[0], months + int(part.group(1)) * unit[1], part.end()
-        return ast.Interval(ms, months, position=start)
+        return ast.Interval(*interval_length(text, position), position=start)
 
     def _named(self) -> Expression:
         cursor = self._cursor
@@ -349,6 +341,19 @@ class ExpressionParser:
         query = self._query()
         self._cursor.expect(")")
         return query
+
+
+def interval_length(text: str, position: Position) -> tuple[int, int]:
+    """Return the milliseconds and the months of text such as `1 hour 30 minutes`."""
+    ms = months = index = 0
+    while index == 0 or index < len(text):
+        part = _INTERVAL_PART.match(text, index)
+        unit = part and _INTERVAL_UNITS.get(part.group(2).upper().removesuffix("S"))
+        if not part or not unit:
+            hint = "Use whole years, quarters, months, weeks, days, hours, minutes, seconds or milliseconds."
+            raise SqlError(f"Invalid interval: '{text[:80]}'", position, hint)
+        ms, months, index = ms + int(part.group(1)) * unit[0], months + int(part.group(1)) * unit[1], part.end()
+    return ms, months
 
 
 def _arithmetic(operator: str, left: Expression, right: Expression, position: Position) -> Expression:

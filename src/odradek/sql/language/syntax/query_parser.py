@@ -20,6 +20,7 @@ from odradek.sql.language.syntax.row_forms import as_filter
 from odradek.sql.language.syntax.standard_parser import PAIR_FUNCTIONS, SET_FUNCTIONS, StandardParser
 from odradek.sql.language.syntax.standard_types import at_narrow_type
 from odradek.sql.language.syntax.table_samples import SAMPLING_METHODS, parse_sample
+from odradek.sql.language.syntax.time_windows import at_time_window, parse_time_window
 from odradek.sql.language.types.sql_types import INTEGER, SqlType
 
 MAX_JOINS: Final = 32
@@ -28,12 +29,19 @@ MAX_QUERY_NESTING: Final = 16
 _TABLE_FUNCTIONS: Final = ("UNNEST", "EXPLODE", "GENERATE_SERIES")
 _ONE: Final = expressions.Literal(1, INTEGER)
 _JOIN_STARTS: Final = ("JOIN", "INNER", "LEFT", "RIGHT", "FULL")
+_UNSUPPORTED_AFTER_SOURCE: Final = {
+    ("MATCH_RECOGNIZE", "("): "For a pattern of a fixed length, compare each row with the ones before it: SELECT * FROM "
+    "(SELECT *, lag(kind) OVER w AS previous FROM events WINDOW w AS (PARTITION BY id ORDER BY ts)) e WHERE previous = 'a' AND kind = 'b'.",
+    ("FOR", "SYSTEM_TIME"): "For a table's current rows, use a plain JOIN. For the version at a time, read its topic as a stream: "
+    "FROM orders o ASOF JOIN rates r ON o.currency = r.currency AND o.ts >= r.ts.",
+}
 # These words are allowed as names, but after an expression or a source they start the next clause.
 _CLAUSE_STARTS: Final = (
     *(("EMIT", "CHANGES"), ("EMIT", "FINAL"), ("PARTITION", "BY"), ("ORDER", "BY"), ("CROSS", "JOIN")),
     *((operator, word) for operator in ("UNION", "EXCEPT", "INTERSECT") for word in ("ALL", "SELECT", "DISTINCT", "VALUES", "TABLE", "(")),
     *((kind, word) for kind in ("ASOF", "NATURAL") for word in _JOIN_STARTS),
     *(("TABLESAMPLE", method) for method in SAMPLING_METHODS),
+    *_UNSUPPORTED_AFTER_SOURCE,
     *(("USING", "("), ("FETCH", "FIRST"), ("FETCH", "NEXT"), *(("QUALIFY", word) for word in ("(", "NOT", "CASE", "CAST"))),
 )
 
@@ -298,8 +306,18 @@ class QueryParser:
         raise LimitExceeded(f"A query may have at most {MAX_JOINS} joins.", cursor.position)
 
     def _source(self) -> ast.SourceRef | ast.Subquery:
+        source = self._plain_source()
+        for words, hint in _UNSUPPORTED_AFTER_SOURCE.items():
+            if self._cursor.at(*words):
+                raise NotSupported(f"{' '.join(words).rstrip(' (')} is not supported.", self._cursor.position, hint)
+        return source
+
+    def _plain_source(self) -> ast.SourceRef | ast.Subquery:
         cursor = self._cursor
         position = cursor.position
+        if at_time_window(cursor):
+            windowed = parse_time_window(cursor, self._source)
+            return dataclasses.replace(windowed, alias=self._alias() or windowed.alias)
         is_lateral = cursor.peek(1).key in ("(", *_TABLE_FUNCTIONS, *SET_FUNCTIONS, *RECORD_FUNCTIONS) and cursor.accept("LATERAL")
         if cursor.at("("):
             return self._aliased(self._parenthesized(), self._alias(), position, is_lateral=is_lateral)

@@ -195,6 +195,9 @@ class StatementParser:
             return self._create_plain_view(or_replace)
         if not or_replace and cursor.peek().key in ("UNIQUE", "INDEX"):
             return self._create_index()
+        if cursor.peek().key in ("FUNCTION", "AGGREGATE"):
+            hint = "Write it in Python, and start the server with `odradek sql serve --functions FOLDER`."
+            raise NotSupported(f"CREATE {cursor.peek().key} is not supported.", cursor.position, hint)
         is_source = cursor.accept("SOURCE")
         kind = cast("SourceKind", cursor.one_of("STREAM", "TABLE"))
         if_not_exists = cursor.accept("IF", "NOT", "EXISTS")

@@ -32,16 +32,19 @@ class BoundTable:
     is_declared: bool
     primary_key: Sequence[Column]
     upstream: Upstream | None = None
+    is_table: bool = False
 
     @classmethod
     def of(cls, reference: SourceRef, table: tree.Table) -> BoundTable:
         primary_key, upstream = getattr(table, "primary_key", ()), getattr(table, "upstream", None)
-        return cls(reference, tuple(table.columns), table.hidden, table.is_declared, primary_key, upstream)
+        return cls(
+            reference, tuple(table.columns), table.hidden, table.is_declared, primary_key, upstream, getattr(table, "is_table", False)
+        )
 
     @classmethod
     def declared(cls, reference: SourceRef, source: Source) -> BoundTable:
         primary_key = source.schema.keys if source.needs_every_key and source.view is None else ()
-        return cls(reference, query_columns(source), PSEUDO_NAMES, True, primary_key, source.upstream)
+        return cls(reference, query_columns(source), PSEUDO_NAMES, True, primary_key, source.upstream, source.kind == "TABLE")
 
     def describes(self, table: tree.Table) -> bool:
         current = BoundTable.of(self.reference, table)

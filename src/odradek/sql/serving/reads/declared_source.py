@@ -84,6 +84,7 @@ class DeclaredSource:
         self._followed = followed
         self._copies = copies
         self.columns = query_columns(source)
+        self.is_table = source.kind == "TABLE"
         self.primary_key = source.schema.keys if source.needs_every_key and source.view is None else ()
         self.upstream = source.upstream
         self.can_skip = source.skip_subject is not None

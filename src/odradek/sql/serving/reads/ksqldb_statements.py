@@ -62,7 +62,9 @@ def ksqldb_table(source: Source) -> BoundTable:
     names = {column.name for column in visible}
     hidden = [column for column in stored_columns(source) if column.name not in names]
     reference = ast.SourceRef(source.name, schema="")
-    return BoundTable(reference, (*visible, *hidden), frozenset(column.name for column in hidden), True, (), source.upstream)
+    return BoundTable(
+        reference, (*visible, *hidden), frozenset(column.name for column in hidden), True, (), source.upstream, source.kind == "TABLE"
+    )
 
 
 def for_binder(select: ast.Select, source: Source, functions: Functions) -> ast.Select:

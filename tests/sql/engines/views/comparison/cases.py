@@ -3,11 +3,14 @@
 import json
 import math
 import re
+from collections.abc import Mapping
 from datetime import date, datetime, timedelta
+from types import MappingProxyType
 from typing import NamedTuple
 
 import msgspec
 
+from odradek.sql.language.functions.registry import Functions
 from tests.sql.engines.views.comparison.clocks import END, with_time
 
 EPOCH = datetime(1970, 1, 1)
@@ -77,6 +80,8 @@ class Case(NamedTuple):
     sources: dict
     changes: list
     views: list
+    settings: Mapping = MappingProxyType({})
+    functions: Functions = Functions()
 
     def only(self, names):
         """The case with these views, and without anything that they do not read."""
@@ -85,7 +90,7 @@ class Case(NamedTuple):
             if view.name in names or any(one.reads(view.name) for one in views):
                 views.insert(0, view)
         sources = {name: source for name, source in self.sources.items() if any(one.reads(name) for one in views)}
-        return Case(self.seed, sources, [one for one in self.changes if one.source in sources], views)
+        return self._replace(sources=sources, changes=[one for one in self.changes if one.source in sources], views=views)
 
     def final_changes(self):
         """The changes whose rows exist at the end."""

@@ -39,7 +39,7 @@ def expected_rows(case):
     with _database().cursor() as database:
         for name, source in case.sources.items():
             columns = source.columns | {"rowtime": "BIGINT"}
-            listed = ", ".join(map(" ".join, columns.items())).replace("ARRAY<INT>", "INT[]")
+            listed = ", ".join(map(" ".join, columns.items())).replace("ARRAY<INT>", "INT[]").replace("TIMESTAMPTZ", "TIMESTAMP")
             database.execute(f"CREATE TEMP TABLE {name} ({listed})")
             if rows := [(*one.key, *one.values, one.time_ms) for one in changes if one.source == name]:
                 database.register("loaded", pa.table(list(map(list, zip(*rows, strict=True))), list(columns)))

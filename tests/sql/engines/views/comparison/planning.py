@@ -6,9 +6,9 @@ from odradek.sql.engines.streaming.environment import Environment, TopicInfo
 from odradek.sql.engines.views.problems import total_counts, warnings_of
 from odradek.sql.language.catalog.catalog import Catalog
 from odradek.sql.language.catalog.model import Source
+from odradek.sql.language.dialect import Dialect
 from odradek.sql.language.formats.codecs import Formats
 from odradek.sql.language.formats.spec import FormatSpec
-from odradek.sql.language.functions.registry import Functions
 from odradek.sql.language.rows.source_rows import record_reader, source_columns
 from odradek.sql.language.syntax.parser import parse_statement, parse_type
 from odradek.sql.language.types.schema import Column, Schema
@@ -16,7 +16,6 @@ from odradek.sql.runtime.ddl.commands import plan_command
 from odradek.sql.runtime.server.settings import VIEW_SETTINGS, SqlSettings
 
 DEFAULTS = SqlSettings(VIEW_SETTINGS | {"auto.offset.reset": "earliest", "ksql.dialect": "ksqldb"})
-FUNCTIONS = Functions()
 # The forms that the generator draws and docs/reference/views.md lists as rejected: a pattern of the query, and a part of the error.
 DOCUMENTED_REJECTIONS = {r"\bFULL (OUTER )?JOIN\b": "a comparison of NOW() with both sides of this join"}
 # A view that combines the windows of another view with a retention. `test_expiry.py` checks which those are.
@@ -30,7 +29,12 @@ class Planned:
         self.topics = {name: source.partitions for name, source in case.sources.items()}
         self.plans, self.rejected, self._case, self._catalog = {}, {}, case, Catalog()
         self._environment = Environment(
-            Formats(None), FUNCTIONS, self._topic, DEFAULTS.planning, infer_stream=self._inferred, has_views_without_plans=has_state
+            Formats(None),
+            case.functions,
+            self._topic,
+            DEFAULTS.planning | dict(case.settings),
+            infer_stream=self._inferred,
+            has_views_without_plans=has_state,
         )
         for source in case.sources.values():
             if source.kind != "TOPIC":
@@ -43,7 +47,9 @@ class Planned:
                 self.rejected[view.name] = error
 
     def _execute(self, text):
-        command = plan_command(parse_statement(text), text, self._catalog, self._environment, len(self.plans))
+        command = plan_command(
+            parse_statement(text, dialect=Dialect.of(self._case.settings)), text, self._catalog, self._environment, len(self.plans)
+        )
         self._catalog = command.catalog
         return command
 

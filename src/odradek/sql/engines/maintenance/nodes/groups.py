@@ -2,6 +2,7 @@
 
 A small group stores nothing: its former and its new result are computed from a lookup. An operator maintains the large groups. Those
 are all groups if they are large on average or cannot be looked up, and otherwise the *hot* ones, which a lookup has found to be large.
+The results of user functions are always stored, because they cannot be computed again.
 """
 
 from __future__ import annotations
@@ -23,10 +24,12 @@ from odradek.sql.engines.views.operators.accumulators import Accumulators, Parti
 from odradek.sql.engines.views.operators.aggregate import Aggregate
 from odradek.sql.engines.views.operators.base import Operator, Resources
 from odradek.sql.engines.views.operators.deferred import Deferred
+from odradek.sql.engines.views.operators.stored_calls import StoredCalls
 from odradek.sql.engines.views.operators.tiles import Tiles
 from odradek.sql.engines.views.operators.top import TopPeers, TopRows
 from odradek.sql.engines.views.operators.window import Window
 from odradek.sql.engines.views.plan import AggregateStep, Step, TileStep, TopStep, WindowStep
+from odradek.sql.engines.views.stored_calls import StoredCallStep
 from odradek.sql.language.types.sql_types import Row
 
 
@@ -66,6 +69,8 @@ class Groups(Node):
                 return TopRows(step, resources) if step.function == "ROW_NUMBER" else TopPeers(step, resources)
             case WindowStep():
                 return Window(step, resources)
+            case StoredCallStep():
+                return StoredCalls(step, resources)
         assert isinstance(step, TileStep)
         return Tiles(step, resources)
 
@@ -90,8 +95,12 @@ class Groups(Node):
     def _is_large(self) -> bool:
         return not self.keys or self.source.estimate(self.keys).read > self.work.limits.group_rows_max
 
+    def _calls_user_code(self) -> bool:
+        step = self.step
+        return isinstance(step, StoredCallStep) or (isinstance(step, AggregateStep) and any(call.function == "USER" for call in step.calls))
+
     def load(self) -> None:
-        if self._is_large() or self.step_id in self.work.lessons.stored_steps:
+        if self._calls_user_code() or self._is_large() or self.step_id in self.work.lessons.stored_steps:
             self._store_all(1)
             self.is_counted = True
 

@@ -13,7 +13,8 @@ from odradek.sql.engines.adhoc.run import picker
 from odradek.sql.engines.views.encoding import Change, batch_decoder, key_getter, order_encoder, pack, row_decoder, unpack
 from odradek.sql.engines.views.operators.accumulators import Accumulators, Partial, least
 from odradek.sql.engines.views.operators.base import PAGE_ROWS, Operator, Resources
-from odradek.sql.engines.views.operators.ordered_values import Collection, Percentile
+from odradek.sql.engines.views.operators.ordered_values import OrderedValues, built_in_values
+from odradek.sql.engines.views.operators.user_aggregate import UserAggregate
 from odradek.sql.engines.views.plan import AggregateStep
 from odradek.sql.engines.views.problems import LATE
 from odradek.sql.engines.views.relations import Call, SortKey
@@ -39,17 +40,18 @@ class Aggregate(Operator):
         self._pacer = resources.pacer
         # The weight of each value in each group, for the calls that need them.
         self._values = {call: resources.section(1 + slot) for call, slot in accumulators.slots.items() if step.stores_values(call)}
-        self._ordered = {
-            call: (Collection if call.function == "FOLD" else Percentile)(call, self._input.columns, self._values.pop(call), resources)
-            for call in accumulators.slots
-            if call.is_ordered
-        }
+        self._ordered = {call: self._ordered_values(call, resources) for call in accumulators.slots if call.is_ordered}
         self._merge = accumulators.merger()
         self._finish = accumulators.finisher(resources.problems, {call: values.result for call, values in self._ordered.items()})
         self._distinct = {call: accumulators.combiner(call) for call in self._values if call.distinct}
         self._combine = None if step.is_preaggregated else accumulators.combiner()
         if step.is_preaggregated:
             self.decoders = [batch_decoder([key.type for key in self._input.keys], accumulators.types)]
+
+    def _ordered_values(self, call: Call, resources: Resources) -> OrderedValues:
+        if call.function == "USER":
+            return UserAggregate(call, self._input, self._values.pop(call), resources)
+        return built_in_values(call, self._input.columns, self._values.pop(call), resources)
 
     def initialize(self) -> None:
         if self._step.is_total:

@@ -1,4 +1,4 @@
-"""Aggregates of a group's sorted values: percentiles, and collections such as ARRAY_AGG.
+"""Aggregates of a group's sorted values: percentiles, the mode, and collections such as ARRAY_AGG.
 
 Each value has an entry with its weight. The group's state has only a small *summary* of them.
 """
@@ -10,7 +10,7 @@ from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from decimal import Decimal
 from itertools import accumulate, chain, repeat
-from typing import Any, final
+from typing import Any, Final, final
 
 from odradek.sql.engines.adhoc.run import picker
 from odradek.sql.engines.views.encoding import END, key_getter, order_encoder, pack, row_decoder, tail_of, unpack, with_tail
@@ -21,10 +21,17 @@ from odradek.sql.engines.views.relations import Call, Variable
 from odradek.sql.engines.views.stages import scope_of, slots_of
 from odradek.sql.engines.views.state import Section
 from odradek.sql.language.expressions.checker import Checker
+from odradek.sql.language.functions.accumulator import Accumulator
 from odradek.sql.language.functions.registry import Functions
 from odradek.sql.language.functions.standard import intervals
+from odradek.sql.language.syntax.expressions import FunctionCall
 from odradek.sql.language.types.sql_types import Row
 from odradek.streams.stores.backend import iterate
+
+# No sort key starts with this byte.
+_BY_COUNT: Final = b"\3"
+# Its first byte is below `END`.
+_COUNT_MAX: Final = (1 << 127) - 1
 
 
 @final
@@ -32,9 +39,9 @@ class SortedValues:
     """Encodes the arguments of a call so that they sort in its order."""
 
     def __init__(self, call: Call, columns: Sequence[Variable]) -> None:
-        stored, required = (call.arguments[:-1], call.arguments[-1:]) if call.function == "FOLD" else (call.arguments, call.inputs)
+        stored, required = (call.arguments[:-1], call.arguments[-1:]) if call.is_fold else (call.arguments, call.inputs)
         self._stored, self._required = (picker(list(map(columns.index, each))) for each in (stored, required))
-        self._normalize = key_getter(stored) if call.distinct else tuple
+        self._normalize = key_getter(stored) if call.distinct or call.function == "MODE" else tuple
         self._order, self._decode = order_encoder(call.order, columns), row_decoder(one.type for one in stored)
 
     def entry(self, row: Row) -> bytes | None:
@@ -45,10 +52,14 @@ class SortedValues:
         return self._decode(tail_of(entry))
 
 
+def accumulator_of(folded: FunctionCall, call: Call, functions: Functions) -> Accumulator:
+    return Checker(scope_of(slots_of(call.arguments), functions)).aggregate(folded, in_memory=True)[0]
+
+
 def folder(call: Call, functions: Functions) -> Callable[[Iterable[Row]], Any]:
     """Return the function that computes a FOLD from its arguments, as an ad hoc query does. It can raise ValueError."""
     assert call.folded is not None
-    accumulator, _ = Checker(scope_of(slots_of(call.arguments), functions)).aggregate(call.folded, in_memory=True)
+    accumulator = accumulator_of(call.folded, call, functions)
 
     def fold(rows: Iterable[Row]) -> Any:
         state = accumulator.initial()
@@ -152,6 +163,26 @@ class Percentile(OrderedValues):
 
 
 @final
+class Mode(OrderedValues):
+    """Each value has a second entry, which sorts by descending count and then like the first. The summary is the first of those."""
+
+    def update(self, summary: bytes | None, prefix: bytes, deltas: Mapping[bytes, int]) -> bytes | None:
+        ranking = prefix + _BY_COUNT
+        for entry, weight in self.section.add_weights(deltas).items():
+            for copies, value in ((self._copies(weight - deltas[entry]), None), (self._copies(weight), pack(None))):
+                if copies:
+                    self.section.writes[ranking + (_COUNT_MAX - copies).to_bytes(16) + entry[len(prefix) :]] = value
+        first = self.section.synced().scan(ranking, ranking + END, 1)
+        return first[0][0][len(ranking) :] if first else None
+
+    def result(self, summary: bytes | None) -> Any:
+        return summary and self.values.arguments(summary)[0]
+
+    def result_of(self, weights: Mapping[bytes, int]) -> Any:
+        return self.result(min(weights, key=lambda entry: (-self._copies(weights[entry]), entry), default=None))
+
+
+@final
 class Collection(OrderedValues):
     """The summary has the size of the values, and their prefix. Each result reads them all, so the old one must precede `update`."""
 
@@ -182,6 +213,11 @@ class Collection(OrderedValues):
         except (ValueError, ArithmeticError) as error:
             self._problems.on_error(f"Error computing the collection of {self._call.arguments[0].name}: {error}", error, None)
             return None
+
+
+def built_in_values(call: Call, columns: Sequence[Variable], section: Section, resources: Resources) -> OrderedValues:
+    classes: dict[str, type[OrderedValues]] = {"FOLD": Collection, "MODE": Mode}
+    return classes.get(call.function, Percentile)(call, columns, section, resources)
 
 
 def _size_of(entries: Iterable[tuple[bytes, int]]) -> int:

@@ -81,7 +81,7 @@ class _Rank(Running):
 class _SessionStart(Running):
     def advance(self, carry: Any, segment: Segment, index: int) -> Any:
         time = segment.rows[index][self.columns[0]]
-        return time if carry is None or time - segment.rows[index - 1][self.columns[0]] > self.call.constant else carry
+        return time if carry is None or time is None or time - segment.rows[index - 1][self.columns[0]] > self.call.constant else carry
 
 
 @final
@@ -94,6 +94,22 @@ class _RunningValue(Running):
         value = segment.rows[index][self.columns[0]]
         is_skipped = (value is None and self.ignores_nulls) or (carry is not None and self.call.function == "FIRST_VALUE")
         return carry if is_skipped else pack((value,))
+
+    def finish(self, carry: Any) -> Any:
+        return carry and self._decode(carry)[0]
+
+
+@final
+class _AsOf(Running):
+    """The first argument of the latest row whose second argument is true."""
+
+    def __init__(self, window_call: WindowCall, step: WindowStep, functions: Functions) -> None:
+        super().__init__(window_call, step, functions)
+        self._decode = row_decoder([self.call.arguments[0].type])
+
+    def advance(self, carry: Any, segment: Segment, index: int) -> Any:
+        row, (value, is_right) = segment.rows[index], self.columns
+        return pack((row[value],)) if row[is_right] else carry
 
     def finish(self, carry: Any) -> Any:
         return carry and self._decode(carry)[0]
@@ -300,6 +316,8 @@ def implementation(window_call: WindowCall) -> type[WindowFunction]:
             return _Rank
         case "SESSION":
             return _SessionStart
+        case "ASOF":
+            return _AsOf
         case "LAG" | "LEAD":
             return _Shift
         case "NTILE" | "PERCENT_RANK" | "CUME_DIST":
