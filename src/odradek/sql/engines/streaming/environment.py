@@ -54,11 +54,22 @@ class TopicHistory(NamedTuple):
     is_compacted: bool
 
 
+class ViewPosition(NamedTuple):
+    """A partition's start offset, the offset that a view has committed, and the values in the metadata of that commit."""
+
+    start: int
+    committed: int | None
+    values: Mapping[str, int]
+
+
 class ViewHealth(NamedTuple):
     """`unreadable_offsets` has the first and the last record that a view has skipped in each partition."""
 
     is_wrong: bool = False
     unreadable_offsets: Offsets = MappingProxyType({})
+    positions: Mapping[TopicPartition, ViewPosition] = MappingProxyType({})
+    # When the positions were read.
+    time_ms: int = 0
 
 
 @dataclass(frozen=True)

@@ -40,6 +40,8 @@ _EARLIER_AMBIGUOUS_KEY: Final = "view:ambiguous-key"
 _CLOCK: Final = "view:clock"
 _CLOCK_AHEAD: Final = "view:clock-ahead"
 _CLOCK_AHEAD_MS_MAX: Final = 30_000
+# With the id of a step that has a retention, the start of the newest window that has reached it.
+NEWEST_WINDOW: Final = "view:newest "
 # 1 if a compute task has stored work, and otherwise 0.
 PENDING: Final = "view:pending"
 # 1 while a compute task keeps changes of its result out of the view's topic.
@@ -240,6 +242,9 @@ class RowProblems:
 
     def count(self, name: str, amount: int) -> None:
         self._counts[name] = max(-_COUNT_MAX, min(self._counts.get(name, 0) + amount, _COUNT_MAX))
+
+    def note_newest_window(self, start: int) -> None:
+        self._counts[NEWEST_WINDOW + self._step_id] = start
 
     def on_error(self, message: str, cause: BaseException | None, row: Row | None) -> None:
         is_warning = isinstance(cause, NumericTextWarning)

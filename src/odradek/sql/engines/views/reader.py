@@ -24,6 +24,7 @@ from odradek.sql.engines.views.operators.change_table import VERSIONS_KEY
 from odradek.sql.engines.views.operators.table import successor
 from odradek.sql.engines.views.plan import ReadStep
 from odradek.sql.engines.views.problems import AMBIGUOUS_KEY, UNREADABLE, Problems, key_digest
+from odradek.sql.engines.views.read_times import ReadTimes
 from odradek.sql.engines.views.relevance import Relevance
 from odradek.sql.engines.views.source_starts import start_headers
 from odradek.sql.errors import FormatError, SqlError
@@ -66,6 +67,7 @@ class Reader:
         if (subject := step.source.skip_subject) is not None:
             self._spans = SpanWriter(view.skips, node.context.offset_metadata, str(step.number), subject, node.context.partition)
         self._spanned_keys = self._keys_in_spans()
+        self._times = ReadTimes(view.plan, step, view.env.functions, node.context.offset_metadata)
 
     @cached_property
     def _relevance(self) -> Relevance:
@@ -111,7 +113,9 @@ class Reader:
             route.discard()
 
     def _process_rows(self, records: Sequence[RawRecord]) -> None:
+        earlier_count = len(self._changes)
         self._read(self._pacer.paced(records))
+        self._times.add_rows(records, self._changes[earlier_count:])
         self._note_read(records)
 
     def _process_columns(self, records: Sequence[RawRecord], batch: ColumnBatch) -> None:
@@ -122,6 +126,7 @@ class Reader:
         if not self._column_routes:
             self._column_routes = [ColumnRoute(self._view, route, self._node) for route in self._exchange.routes_from(self._step)]
         self._view.counts[self._step.id] += batch.row_count
+        self._times.add_columns(records, batch)
         for route in self._column_routes:
             route.add(batch)
         self._exchange.announce_errors()

@@ -21,6 +21,7 @@ from odradek.sql.language.syntax.statements import DropSource
 from odradek.sql.language.types.schema import Column
 from odradek.sql.language.types.sql_types import BIGINT, INTEGER, is_number
 from odradek.sql.runtime.ddl.command import Command
+from odradek.sql.runtime.ddl.deleted_records import DeletedRecords
 from odradek.sql.runtime.ddl.view_inputs import read_steps
 from odradek.sql.runtime.ddl.view_query import ViewQueryPlan, view_plan_of
 
@@ -127,15 +128,18 @@ def _is_compatible(old: Column, new: Column, value_format: str) -> bool:
     return new.type == old.type or (is_wider and value_format == "JSON")
 
 
-def check_input(query: PersistentQuery, catalog: Catalog, current: Mapping[str, TopicHistory]) -> None:
-    """Raises SqlError if the view, or a view that feeds it, has read records that its replacement cannot read any more."""
+def check_input(query: PersistentQuery, catalog: Catalog, current: Mapping[str, TopicHistory], deleted: DeletedRecords) -> None:
+    """Raises SqlError if the view, or a view that feeds it, has read records that its replacement needs and cannot read any more."""
     plan = view_plan_of(query)
-    for earlier in () if plan.is_forced else _feeding_plans(plan.sink.name, catalog):
-        for step in read_steps(earlier.view):
-            topic = step.source.topic
-            if topic in current and (
-                loss := describe_loss(earlier.histories.get(topic), current[topic], is_table=step.source.key is not None)
-            ):
+    for running in () if plan.is_forced else feeding_views(plan.sink.name, catalog):
+        earlier = view_plan_of(running)
+        for step in (step for step in read_steps(earlier.view) if step.source.topic in current):
+            topic, is_table = step.source.topic, step.source.key is not None
+            before, now = earlier.histories.get(topic), current[topic]
+            loss = describe_loss(before, now, is_table=is_table)
+            if loss and before is not None and deleted.are_ignored(plan.view, running, step, now.deleted_offsets):
+                loss = describe_loss(before, now._replace(deleted_offsets=before.deleted_offsets), is_table=is_table)
+            if loss:
                 message = f"Replacing {plan.sink.name} could lose results: the topic {topic} {loss}."
                 raise SqlError(message, hint="To compute the view from the remaining records, add WITH (FORCE = TRUE) before AS.")
 
@@ -181,10 +185,10 @@ def describe_loss(before: TopicHistory | None, now: TopicHistory, *, is_table: b
     return f"is compacted, but the {reader} has read each of its records as a row" if now.is_compacted and not is_table else None
 
 
-def _feeding_plans(view: str, catalog: Catalog) -> Iterator[ViewQueryPlan]:
+def feeding_views(view: str, catalog: Catalog) -> Iterator[PersistentQuery]:
     names = [view]
     for name in names:
         # A circuit view has nothing that its tables lack.
         if (query := catalog.materializing(name)) is not None and isinstance(query.plan, ViewQueryPlan) and query.plan.database is None:
-            yield query.plan
+            yield query
             names += [one for one in query.sources if one not in names]

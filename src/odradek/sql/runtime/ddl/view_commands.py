@@ -25,6 +25,7 @@ from odradek.sql.language.syntax.queries import Query
 from odradek.sql.language.syntax.statements import CreateView
 from odradek.sql.language.types.sql_types import backquoted
 from odradek.sql.runtime.ddl.command import Command, NewTopic, command_id, id_part, shown_name
+from odradek.sql.runtime.ddl.deleted_records import DeletedRecords
 from odradek.sql.runtime.ddl.replacing import check_input, retyping_notices, switched
 from odradek.sql.runtime.ddl.source_collations import superseded_collations
 from odradek.sql.runtime.ddl.topics import topic_to_create
@@ -43,6 +44,8 @@ from odradek.sql.runtime.ddl.view_sources import ViewSources
 _HAS_TYPED_BINDER: Final = "has_typed_binder"
 # Marks those whose view is bound to the identities of tables and columns.
 _BINDS_IDENTITIES: Final = "binds_identities"
+# Marks those whose readers have noted the times of all their records.
+_NOTES_TIMES: Final = "notes_times"
 _REPLAN: Final = "Run its statement again with CREATE OR REPLACE."
 
 
@@ -93,7 +96,7 @@ def _replace_view(statement: CreateView, text: str, catalog: Catalog, facts: Fac
     catalog = with_topic_of(plan.sink, catalog.sources[name].topic, topic, catalog, facts)
     if not facts.is_replay:
         catalog.check_acyclic(name, query.parents)
-        check_input(query, catalog, plan.histories)
+        check_input(query, catalog, plan.histories, DeletedRecords(facts.view_health, facts.functions))
     refresh = f"REFRESH MATERIALIZED VIEW {quoted_if_needed(name)}"
     message = f"Replacing materialized view {shown}. {refresh} waits for the switch; TERMINATE {query.id} cancels it."
     start = replace(query, kind="REPLACEMENT")
@@ -120,7 +123,7 @@ def _replan_view(statement: CreateView, catalog: Catalog, facts: Facts, number: 
     if pending is not None:
         catalog = catalog.without_query(pending.id)
     if not facts.is_replay:
-        check_input(query, catalog, plan.histories)
+        check_input(query, catalog, plan.histories, DeletedRecords(facts.view_health, facts.functions))
     stop = () if pending is None else (pending.id,)
     identifier, message = command_id("table", name, "create"), f"Planning the materialized view {name} again."
     return Command(catalog, identifier, message, create_topic=topic, start=replace(query, kind="REPLACEMENT"), stop=stop, created=plan.sink)
@@ -213,6 +216,7 @@ def _view_query(statement: CreateView, text: str, catalog: Catalog, facts: Facts
         follows_input_types=FOLLOWS_INPUT_TYPES in facts.recorded,
         plan_warning=_plan_warning(pinned, catalog, facts) or expiry_warning(view, catalog, facts.dialect),
         follows_names=_BINDS_IDENTITIES not in facts.recorded[VIEW_PLAN],
+        notes_times=_NOTES_TIMES in facts.recorded[VIEW_PLAN],
         statement=pinned,
         source_names=tuple(one.name for one in sources),
         database=circuit_database(view, catalog),
@@ -271,6 +275,8 @@ def _new_plan(statement: CreateView, clause: WithClause, catalog: Catalog, facts
     stored = dump_plan(view) | {"sources": list(sources.declared), _HAS_TYPED_BINDER: True}
     if facts.replanned is None or not view_plan_of(catalog.queries[facts.replanned]).follows_names:
         stored[_BINDS_IDENTITIES] = True
+    if not may_have_state and not facts.is_replay:
+        stored[_NOTES_TIMES] = True
     if source_types := {column.name: column.source_type for column in view.columns if column.source_type}:
         stored["source_types"] = source_types
     if facts.dialect.is_standard and old is None and not may_have_state and "ENCODING" not in clause:

@@ -42,6 +42,8 @@ class ViewQueryPlan(QueryPlan):
     bindings: Mapping[str, TableBinding] = field(default_factory=dict, compare=False)
     # Whether it was created by release 0.5 or earlier, whose views are bound to names.
     follows_names: bool = field(default=False, compare=False)
+    # Whether its readers have had `read_times` from their first record, which they lacked before release 0.8.
+    notes_times: bool = field(default=False, compare=False)
     # Whether the database has renamed a label of an enum that it reads, and whether its statement may still have the former text.
     has_renamed_labels: bool = False
     has_unknown_labels: bool = False

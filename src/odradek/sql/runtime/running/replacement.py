@@ -25,7 +25,9 @@ import msgspec
 from odradek.base.backoff import Backoff
 from odradek.base.errors import OdradekError
 from odradek.client import ClientError, TopicPartition
-from odradek.sql.runtime.ddl.replacing import check_input
+from odradek.sql.engines.streaming.environment import ViewHealth
+from odradek.sql.runtime.ddl.deleted_records import DeletedRecords
+from odradek.sql.runtime.ddl.replacing import check_input, feeding_views
 from odradek.sql.runtime.ddl.view_query import view_plan_of
 from odradek.sql.runtime.running.circuit_runner import CircuitRunner
 from odradek.sql.runtime.running.runner_base import Runner
@@ -219,7 +221,13 @@ class Replacement:
     async def _check_input(self) -> None:
         """Records can also expire during the backfill."""
         histories = await self._cluster.topic_histories(self._input_topics)
-        check_input(self._deployment.query, self._services.state.catalog, histories)
+        query, services = self._deployment.query, self._services
+        catalog, plan = services.state.catalog, view_plan_of(query)
+        has_deletions = any(history.deleted_offsets for history in histories.values())
+        running = feeding_views(plan.sink.name, catalog) if has_deletions and not plan.is_forced else ()
+        healths = {view.id: await services.view_health(view.id) for view in running}
+        deleted = DeletedRecords(lambda query_id: healths.get(query_id, ViewHealth()), services.functions.with_settings(query.settings))
+        check_input(query, catalog, histories, deleted)
 
     async def _await_other_writer(self, quiet_s: float) -> None:
         """Two servers that kept fencing each other would never finish a large difference."""

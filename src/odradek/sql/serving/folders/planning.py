@@ -21,6 +21,7 @@ from odradek.sql.language.syntax.parser import parse_statement
 from odradek.sql.language.syntax.queries import SourceRef
 from odradek.sql.language.types.sql_types import BOOLEAN
 from odradek.sql.runtime.ddl.commands import plan_command
+from odradek.sql.runtime.ddl.deleted_records import DeletedRecords
 from odradek.sql.runtime.ddl.replacing import check_input
 from odradek.sql.runtime.ddl.topics import topic_to_create
 from odradek.sql.runtime.ddl.view_query import view_plan_of
@@ -439,15 +440,17 @@ class _Planner:
         if count := trial.record_count(query.plan.topics):
             skips = query.kind in ("CREATE_AS", "INSERT") and trial.settings(step.settings).persistent_start == "latest"
             step.costs.append(f"{'may skip' if skips else 'backfills from'} up to {count:,} records of {', '.join(query.plan.topics)}")
-        if query.kind == "REPLACEMENT" and not self._can_recompute(query):
+        if query.kind == "REPLACEMENT" and not self._can_recompute(query, step):
             step.costs.append("loses the results of the records that its sources no longer have")
             step.loses_records = True
 
-    def _can_recompute(self, view: PersistentQuery) -> bool:
+    def _can_recompute(self, view: PersistentQuery, step: Step) -> bool:
         trial, unforced = self._trial, replace(view, plan=replace(view_plan_of(view), is_forced=False))
         histories = trial.histories(view.plan.topics)
+        environment = trial.environment(trial.settings(step.settings))
+        deleted = DeletedRecords(environment.view_health, environment.functions.with_settings(environment.settings))
         try:
-            check_input(unforced, trial.state.catalog, histories)
+            check_input(unforced, trial.state.catalog, histories, deleted)
         except SqlError:
             return False
         return True

@@ -217,6 +217,7 @@ class ExpiringAggregate(Aggregate):
         # One record from the far future must not delete the current windows.
         if self._advance(min(newest, self._resources.now_ms() * 1_000 // self._unit_us) - self._span):
             self._resources.broadcast(_HORIZONS, [self._horizon])
+            self._resources.problems.note_newest_window(self._horizon + self._span)
 
     def _advance(self, horizon: int) -> bool:
         if horizon <= self._horizon:
