@@ -91,6 +91,9 @@ class Companion(Protocol):
     async def on_rejected(self, record: ConnectRecord, error: Exception) -> None:
         """A record cannot be converted. The task skips it if this returns."""
 
+    async def recreate_topics(self) -> None:
+        """Create its topics that were deleted. The task calls this at any time, while a write is unacknowledged."""
+
     async def close(self) -> None: ...
 
 
@@ -174,7 +177,8 @@ class SourceTask:
     async def _move(self, companion: Companion | None) -> None:
         self._companion = companion
         stopped: asyncio.Task[bool] = asyncio.create_task(self._signals.stop.wait())
-        watch = asyncio.create_task(watch_writes(self._writing.pending, self._plan.worker.offset_flush_timeout_ms / 1_000, self._host))
+        watch_interval_s = self._plan.worker.offset_flush_timeout_ms / 1_000
+        watch = asyncio.create_task(watch_writes(self._writing.pending, watch_interval_s, self._host, self._recreate_topics))
         try:
             # Its start marks the tables as catching up, and a paused task would leave them so.
             unstarted = companion
@@ -380,6 +384,12 @@ class SourceTask:
         await self._creation.ensure(topic)
         self.topics.add(topic)
         self._host.on_topic(topic)
+
+    async def _recreate_topics(self) -> None:
+        if self._companion is not None:
+            await self._companion.recreate_topics()
+        for topic in await self._creation.deleted(list(self.topics)):
+            await self._use_topic(topic)
 
     async def _write_again(self, record: ConnectRecord, error: Exception) -> Outgoing | None:
         outcome = await after_lookups(lambda: self._outlet.write(record), error)

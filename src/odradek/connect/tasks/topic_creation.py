@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, final
 
@@ -84,6 +84,14 @@ class TopicCreation:
         """Create the topic if it does not exist and topic creation is configured. Raises ClientError."""
         if self._rules.groups:
             await self.create(name)
+
+    async def deleted(self, names: Collection[str]) -> list[str]:
+        """Those of the topics that `ensure` would create. Raises ClientError."""
+        if not (self._rules.groups and names):
+            return []
+        async with Admin(settings=self._client.admin()) as admin:
+            described = (await admin.describe_topics(names)).topics
+        return [name for name, topic in described.items() if topic.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION]
 
     async def create(self, name: str, *, is_compacted: bool = False, partitions: int | None = None) -> None:
         """Create the topic if it does not exist. Raises ClientError, or SettingError if its rules contradict `is_compacted`."""

@@ -171,6 +171,11 @@ class Repairs:
         if self._cataloging:
             await self._cataloging.start()
 
+    async def recreate_topics(self) -> None:
+        """The next check finds a table's new topic, and repairs it."""
+        topic_of, infos = self._watch.topic_of, self._watch.topic_infos
+        await self._parts.topics.recreate({topic_of[name]: info for name, info in infos.items() if name in topic_of})
+
     async def close(self) -> None:
         try:
             await self._cancel()

@@ -53,6 +53,8 @@ class Topics:
     def __init__(self, client: ClientSettings, creation: TopicCreation, host: Host) -> None:
         self._client, self._creation, self._host = client, creation, host
         self._connected: Admin | None = None
+        # The catalog and the barriers, whose partition counts are fixed.
+        self._fixed: dict[str, TopicInfo] = {}
 
     async def admin(self) -> Admin:
         if self._connected is None:
@@ -94,7 +96,21 @@ class Topics:
             if time.monotonic() > end_s:
                 raise OperationTimedOut(f"the new topic {name} has not appeared within {TIMEOUT_S:g} s")
             await asyncio.sleep(_RETRY_S)
+        if partitions is not None:
+            self._fixed[name] = found
         return found
+
+    async def recreate(self, of_tables: Mapping[str, TopicInfo]) -> None:
+        """Create the deleted ones of these topics and of the source's own, with their partitions and compaction. Raises like `create`."""
+        earlier = {**of_tables, **self._fixed}
+        if not earlier:
+            return
+        described = (await (await self.admin()).describe_topics(earlier)).topics
+        for name, info in earlier.items():
+            if described[name].error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                log.warning("a source creates its deleted topic again", extra={"topic": name})
+                await self._host.authorize(AclOperation.WRITE, name)
+                await self._creation.create(name, is_compacted=info.policy == COMPACT, partitions=len(info.partitions))
 
     async def compact(self, name: str) -> str:
         """Replace retention with compaction. Returns why that is not possible, if so."""
