@@ -92,6 +92,8 @@ def _fields(fields: list[Entity]) -> Iterable[Sequence[object]]:
 
 def _source(source: Entity) -> Iterable[Sequence[object]]:
     yield from _fields(source["fields"])
+    if "watermark" in source:
+        yield "(watermark)", source["watermark"]
     if not source["extended"]:
         return
     for key in (

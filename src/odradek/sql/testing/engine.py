@@ -210,6 +210,7 @@ class MemoryEngine:
         if isinstance(query.plan, ViewQueryPlan):
             environment = replace(environment, settings=query.settings)
             view = replace(query.plan, partitions=1).build(application_id, {}, environment, log=self.failures.append)
+            view.view.times.partition_counts = dict.fromkeys(query.plan.topics, 1)
             running = self.queries[query.id] = RunningQuery(
                 view, view.app.test(start_time=self.now_ms), query.plan.topics, query.plan.sink.topic, query.plan.view.uses_clock
             )

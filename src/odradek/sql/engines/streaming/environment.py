@@ -32,6 +32,8 @@ MOVES_VIEW: Final = "plan/moves-view"
 HAS_NEW_FORMAT: Final = "plan/has-new-format"
 # Set for a statement that decides about unreadable records.
 HAS_SKIPS: Final = "plan/has-skips"
+# Set for a statement that adds, changes or drops a watermark.
+HAS_WATERMARK: Final = "plan/has-watermark"
 # The names of the defaults that a persistent query was planned with. Without this fact, it has ksqlDB's plan.
 QUERY_DEFAULTS: Final = "plan/defaults"
 # In a view's stored plan: the view has the standard encoding unless it states another or replaces a view.

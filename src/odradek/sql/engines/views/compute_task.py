@@ -14,6 +14,9 @@ from odradek.changes.commits.items import SEQUENCED
 from odradek.sql.engines.views.collations import check_collation_keys
 from odradek.sql.engines.views.doubts import DOUBT
 from odradek.sql.engines.views.encoding import unpack
+from odradek.sql.engines.views.event_time.progress import TIME_INPUT, Progress
+from odradek.sql.engines.views.event_time.results import FinalResult, Retaining
+from odradek.sql.engines.views.event_time.wiring import closer_of
 from odradek.sql.engines.views.exchange import Exchange, View, assembled
 from odradek.sql.engines.views.operators.aggregate import Aggregate, ExpiringAggregate
 from odradek.sql.engines.views.operators.base import OneRow, Operator, Resources
@@ -34,9 +37,11 @@ from odradek.sql.engines.views.plan import (
     AggregateStep,
     ClockStep,
     ExplodeStep,
+    FinalStep,
     JoinStep,
     ReadStep,
     ResultStep,
+    RetentionStep,
     Step,
     TableStep,
     TileStep,
@@ -48,7 +53,7 @@ from odradek.sql.engines.views.problems import PENDING, Problems, note_backlog, 
 from odradek.sql.engines.views.publisher import Publisher
 from odradek.sql.engines.views.scheduling import Scheduler
 from odradek.sql.engines.views.source_starts import note_starts
-from odradek.sql.engines.views.state import TaskSection, ViewState
+from odradek.sql.engines.views.state import Section, TaskSection, ViewState
 from odradek.sql.engines.views.stored_calls import StoredCallStep
 from odradek.sql.engines.views.time_zones import check_zone_rules
 from odradek.sql.engines.views.transactions.gate import Gate
@@ -113,15 +118,8 @@ class ComputeTask:
         check_zone_rules(view.plan, view.env.functions, node.context.offset_metadata)
         self._gate = Gate(view, view.plan.transactions, node, state, publisher.publish_all) if view.plan.transactions else None
         publish: Publish = self._gate.hold if self._gate else publisher.publish_all
-        self._schedulers: dict[Step, Scheduler] = {}
-        pacer = node.environment.pacer
-        for step in view.plan.steps:
-            if not isinstance(step, ReadStep):
-                problems, broadcast = Problems(node.context, view.log, step.id), partial(self._exchange.broadcast, step)
-                resources = Resources(
-                    view.env.functions, problems, partial(state.section, step.number), broadcast, node.context.now_ms, pacer
-                )
-                self._schedulers[step] = Scheduler(_operator(step, resources, publish), state, step.number, pacer)
+        self._schedulers = {step: self._scheduler(step, state, publish) for step in view.plan.steps if not isinstance(step, ReadStep)}
+        self._time = Progress(view, node.context.partition, self._exchange, state.section(0, TaskSection.WATERMARKS))
         self._queued_rows = max(waiting_rows(node.context.offset_metadata) - self._job_rows(), 0)
         self._is_due = stored is None
         if stored is None:
@@ -130,6 +128,17 @@ class ComputeTask:
                 scheduler.operator.initialize()
         if view.plan.uses_clock:
             node.wall_clock_punctuations.add(node.context.now_ms(), TICK_MS, node.name, self._tick)
+
+    def _scheduler(self, step: Step, state: ViewState, publish: Publish) -> Scheduler:
+        view, pacer, sections = self._view, self._node.environment.pacer, dict[int, Section]()
+
+        def section(number: int) -> Section:
+            sections[number] = state.section(step.number, number)
+            return sections[number]
+
+        problems, broadcast = Problems(self._context, view.log, step.id), partial(self._exchange.broadcast, step)
+        operator = _operator(step, Resources(view.env.functions, problems, section, broadcast, self._context.now_ms, pacer), publish)
+        return Scheduler(operator, state, step.number, pacer, closer_of(step, operator, sections, partial(state.section, step.number)))
 
     def _tick(self, now_ms: int) -> None:
         self._is_due = True
@@ -148,6 +157,8 @@ class ComputeTask:
             if self._gate and side == SEQUENCED:
                 self._items += self._gate.receive(record.offset, number, data)
                 self._size_bytes += len(data)
+            elif side == TIME_INPUT:
+                self._time.receive(unpack(data))
             elif items := self._schedulers[plan.steps[number - 1]].operator.decoders[side](data):
                 self._receive(number, side, items, len(data))
             elif any(header.key == DOUBT.key for header in record.headers):
@@ -193,6 +204,7 @@ class ComputeTask:
             self._runs = 0
             for scheduler in self._schedulers.values():
                 scheduler.save()
+            self._time.flush()
             clocks = [one.operator.clock_ms for one in self._schedulers.values() if one.operator.clock_ms is not None]
             note_clocks(clocks, self._context)
             is_held = gate is not None and gate.flush()
@@ -203,6 +215,11 @@ class ComputeTask:
                 self._exchange.send(self._context.partition, self._view.plan.steps[-1], 0, [])
             self._exchange.announce_errors()
         self._held.flush(is_complete=self._is_idle() and (gate is None or gate.is_published))
+        result = self._view.plan.steps[-1]
+        if isinstance(result, FinalStep) and self._held.is_clear and self._time.input_ms(result) > self._schedulers[result].offered_ms:
+            # The final rows have waited for the end of a fault.
+            self._context.offset_metadata[PENDING] = 1
+            self._exchange.send(self._context.partition, result, 0, [])
 
     def _note_backlog(self) -> None:
         for scheduler in self._schedulers.values():
@@ -236,6 +253,8 @@ class ComputeTask:
             if step.number in self._buffers:
                 self._drain_buffer(step)
             self._run_step(step)
+            if step in self._time.steps:
+                self._advance_time(step)
         if self._gate and self._is_idle():
             self._gate.on_idle()
 
@@ -261,8 +280,18 @@ class ComputeTask:
             self._exchange.announce_errors()
             self._held.check()
         scheduler.run(self._exchange.inboxes.pop(step.number, {}))
-        if changes := scheduler.operator.output:
-            scheduler.operator.output = []
+        self._emit(step)
+
+    def _advance_time(self, step: Step) -> None:
+        """Held rows are released by key, so final rows wait in their step to keep the order of their times."""
+        scheduler = self._schedulers[step]
+        if self._held.is_clear or not isinstance(step, FinalStep):
+            scheduler.advance_time(self._time.input_ms(step))
+        self._emit(step)
+        self._time.note_output(step, scheduler.time_ms)
+
+    def _emit(self, step: Step) -> None:
+        if changes := self._schedulers[step].take_output():
             self._exchange.emit(step, changes)
 
 
@@ -312,6 +341,10 @@ def _operator(step: Step, resources: Resources, publish: Publish) -> Operator:
             return FirstRow(step, resources)
         case TopStep():
             return TopRows(step, resources) if step.function == "ROW_NUMBER" else TopPeers(step, resources)
+        case RetentionStep():
+            return Retaining(step, resources)
+        case FinalStep():
+            return FinalResult(step, resources, publish)
         case ResultStep():
             return KeyedResult(step, resources, publish) if step.is_unique else KeylessResult(step, resources, publish)
     return OneRow(step)

@@ -19,6 +19,7 @@ from odradek.sql.engines.streaming.processing_log import ProcessingFailure
 from odradek.sql.engines.unread_spans import SkipControl
 from odradek.sql.engines.views.doubts import DOUBT, OutputControl
 from odradek.sql.engines.views.encoding import Change, consolidator, key_getter, pack
+from odradek.sql.engines.views.event_time.idleness import TimeControl
 from odradek.sql.engines.views.large_entries import pieces_of
 from odradek.sql.engines.views.operators.accumulators import Accumulators
 from odradek.sql.engines.views.operators.base import chunks
@@ -48,6 +49,7 @@ class View:
     fences: FenceService = field(default_factory=FenceService)
     output: OutputControl = field(default_factory=OutputControl)
     skips: SkipControl = field(default_factory=SkipControl)
+    times: TimeControl = field(default_factory=TimeControl)
     decoding: Decoding = field(default_factory=Decoding)
     # By topic, a time at which its table had the declared key. Earlier changes of the key were reverted.
     key_uses_ms: dict[str, int] = field(default_factory=dict)

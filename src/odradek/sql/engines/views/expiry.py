@@ -12,7 +12,20 @@ from dataclasses import dataclass, replace
 from typing import Final, NamedTuple, final
 
 from odradek.sql.engines.views.clock_bounds import lookback_ms
-from odradek.sql.engines.views.plan import AggregateStep, ClockStep, Flow, Input, JoinStep, ReadStep, Step, TileStep, TopStep, WindowStep
+from odradek.sql.engines.views.plan import (
+    AggregateStep,
+    ClockStep,
+    FinalStep,
+    Flow,
+    Input,
+    JoinStep,
+    ReadStep,
+    RetentionStep,
+    Step,
+    TileStep,
+    TopStep,
+    WindowStep,
+)
 from odradek.sql.engines.views.relations import Retention, Variable
 from odradek.sql.language.syntax.expressions import Arithmetic, Cast, Literal
 from odradek.sql.language.types.sql_types import BIGINT, DATE, TIMESTAMP, TIMESTAMP_TZ, TIMESTAMP_US, is_number
@@ -95,14 +108,15 @@ class _Analysis:
             keys = step.inputs[0].keys
             self.harmful += [expiry for expiry in expiries if expiry.times.isdisjoint(keys)]
             expiries = [expiry for expiry in expiries if not expiry.times.isdisjoint(keys)]
-        if isinstance(step, AggregateStep) and step.retention is not None:
+        if isinstance(step, AggregateStep | FinalStep | RetentionStep) and step.retention is not None:
             time = step.retention.time
             expiries.append(Expiry(step.retention, None, frozenset([time]), {time: 0}))
         return expiries
 
     def _of_source(self, step: ReadStep) -> list[Expiry]:
         found = []
-        for expiry in self._expiries_of(step.source.topic) if step.source.definition.view else ():
+        # Final rows in order are read as a stream, which ignores tombstones.
+        for expiry in self._expiries_of(step.source.topic) if step.source.definition.view and step.source.key is not None else ():
             time_names = {time.name for time in expiry.times}
             lead_by_name = {column.name: lead_ms for column, lead_ms in expiry.leads_ms.items()}
             times = frozenset(column for column in step.columns if column.name in time_names)

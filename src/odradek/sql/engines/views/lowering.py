@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, replace
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 from odradek.sql.engines.views.algebra import EQUALITIES, Algebra
 from odradek.sql.engines.views.clock_tests import without_clock
+from odradek.sql.engines.views.event_time.analysis import TimeAnalysis, is_last_time
 from odradek.sql.engines.views.plan import (
     COLLECTED_ROWS_MAX,
     RANK_MAX,
@@ -17,11 +18,13 @@ from odradek.sql.engines.views.plan import (
     AggregateStep,
     ClockStep,
     ExplodeStep,
+    FinalStep,
     Flow,
     Input,
     JoinStep,
     ReadStep,
     ResultStep,
+    RetentionStep,
     Stage,
     Step,
     TableStep,
@@ -43,6 +46,7 @@ from odradek.sql.engines.views.relations import (
     Recomputed,
     Relation,
     Repeat,
+    Retention,
     Scan,
     Variable,
     WindowCall,
@@ -83,10 +87,21 @@ class _Changes:
         return Input(self.flows, [*keys, *in_order(others - set(keys))], len(keys), bool(self.placements_within(keys)), self.is_append_only)
 
 
+class Ending(NamedTuple):
+    """What happens to a row of the result once the watermark has closed its `time`."""
+
+    time: Variable
+    is_final: bool
+    retention_ms: int | None
+
+
 @final
 class Lowering:
-    def __init__(self, algebra: Algebra) -> None:
+    """With `times`, the steps use the watermarks of their sources."""
+
+    def __init__(self, algebra: Algebra, times: TimeAnalysis | None = None) -> None:
         self.steps: list[Step] = []
+        self._times = times
         self._algebra = algebra
         # All uses of a source share its steps.
         self._sources: dict[tuple[str, str], Step] = {}
@@ -94,13 +109,23 @@ class Lowering:
         self._ranked_columns: dict[Variable, frozenset[Variable]] = {}
         self._is_recomputed = False
 
-    def finish(self, relation: Relation, keys: Sequence[Variable] | None, values: Sequence[Variable]) -> None:
+    def finish(self, relation: Relation, keys: Sequence[Variable] | None, values: Sequence[Variable], ending: Ending | None = None) -> None:
         """Add all steps. `keys` is None if the result can have duplicates."""
         columns = [*(keys or ()), *values]
         known = None
         while known != self._ranked_columns:
             known, self.steps, self._sources = dict(self._ranked_columns), [], {}
-            changes = self._lower(relation, frozenset(columns))
+            changes = self._lower(relation, frozenset(columns if ending is None else [*columns, ending.time]))
+        if ending is not None:
+            retention = None if ending.retention_ms is None else Retention(ending.time, ending.retention_ms)
+            if ending.is_final:
+                rows = replace(changes.grouped(values if keys is None else keys, set()), columns=[*columns, ending.time])
+                self._add(FinalStep([rows], columns, keys is not None, False, ending.time, retention))
+                return
+            assert retention is not None, "an ending has a purpose"
+            kept = list(dict.fromkeys([*columns, ending.time]))
+            rows = Input(changes.flows, kept, len(kept), not changes.is_from_reader, changes.is_append_only)
+            changes = _Changes(self._add(RetentionStep([rows], kept, retention)), changes.placements)
         rows = replace(changes.grouped(values if keys is None else keys, set()), columns=columns)
         producer = rows.flows[0].producer
         replaces_rows = isinstance(producer, TableStep | AggregateStep) or (isinstance(producer, TopStep) and producer.has_single_entries)
@@ -113,7 +138,12 @@ class Lowering:
         step.number = len(self.steps) + 1
         step.is_unbounded = step.source.key is None if isinstance(step, ReadStep) else step.has_unbounded_input and not step.is_bounded
         self.steps.append(step)
+        if self._times is not None:
+            self._times.add(step)
         return [Flow(step)]
+
+    def _time_first(self, keys: Sequence[Variable], changes: _Changes) -> Sequence[Variable]:
+        return keys if self._times is None else self._times.time_first(keys, changes.flows)
 
     def _lower(self, relation: Relation, needed: frozenset[Variable]) -> _Changes:
         if missing := in_order(needed - relation.columns):
@@ -194,7 +224,11 @@ class Lowering:
         if (source.name, source.topic) not in self._sources:
             # Later uses extend this list.
             columns = list(scan.key)
-            flows = self._add(ReadStep([], columns, source))
+            read, time = ReadStep([], columns, source), source.definition.event_time
+            if self._times is not None and time is not None:
+                read.time = next(variable for variable in scan.variables if variable.name == time.name)
+                columns.append(read.time)
+            flows = self._add(read)
             if is_table:
                 self._add(TableStep([Input(flows, columns, len(columns), is_local=False, is_append_only=False)], columns))
             self._sources[source.name, source.topic] = self.steps[-1]
@@ -214,11 +248,14 @@ class Lowering:
         return replace(changes, flows=self._add(ExplodeStep([rows], [*columns, *explode.values], calls)))
 
     def _aggregate(self, aggregate: Aggregate, needed: frozenset[Variable]) -> _Changes:
+        if self._times is not None:
+            needed |= _session_ends(aggregate)
         keys, calls = aggregate.keys, {result: call for result, call in aggregate.calls.items() if result in needed}
         arguments = frozenset(one for call in calls.values() for one in call.inputs)
         changes = self._lower(aggregate.input, arguments.union(keys))
         if self._is_recomputed:
             self._check_repeatable(filter(None, (call.folded for call in calls.values())), _RECOMPUTED)
+        keys = self._time_first(keys, changes)
         if aggregate.retention is not None and not changes.is_append_only:
             hint = "Aggregate the stream in a subquery with its own retention and join afterwards, or remove the retention."
             raise unsupported("a retention for rows that can change, such as those of a table or of a condition on NOW()", hint)
@@ -236,6 +273,7 @@ class Lowering:
         if rank.function == "ROW_NUMBER":
             columns = self._ranked_columns[rank.rank] = columns.union(self._ranked_columns.get(rank.rank, ()))
         changes = self._lower(rank.input, columns)
+        keys = self._time_first(keys, changes)
         rows = changes.grouped(keys, columns)
         step = TopStep([rows], [*rows.columns, rank.rank], rank.function, rank.order, rank.first, last, rank.rank in needed)
         if not (keys or rows.is_local or changes.is_from_reader):
@@ -252,6 +290,7 @@ class Lowering:
         columns = needed.difference(calls).union(keys, (key.variable for key in window.order), *(one.call.inputs for one in calls.values()))
         columns = self._ranked_columns[name] = columns.union(self._ranked_columns.get(name, ()))
         changes = self._lower(window.input, columns)
+        keys = self._time_first(keys, changes)
         rows, collects = changes.grouped(keys, columns), any(one.call.function == "FOLD" for one in calls.values())
         limit = COLLECTED_ROWS_MAX if collects else WINDOW_ROWS_MAX
         step: Step = WindowStep([rows], [*rows.columns, *calls], window.order, list(calls.values()), limit)
@@ -297,3 +336,13 @@ class Lowering:
         step = JoinStep(inputs, outputs, join.kind, operators, conditions, needed | variables_in(*later))
         changes = _Changes(self._add(step), [tuple(one.keys) for one in placed], is_append_only)
         return self._with_stages(changes, needed, [Stage("filter", condition) for condition in later])
+
+
+def _session_ends(aggregate: Aggregate) -> set[Variable]:
+    """A session closes by its end, even if the query does not use that."""
+    rows = aggregate.input
+    while isinstance(rows, Compute):
+        rows = rows.input
+    if not isinstance(rows, Windowed) or all(window_call.call.function != "SESSION" for window_call in rows.calls.values()):
+        return set()
+    return {result for result, call in aggregate.calls.items() if is_last_time(call) and call.arguments[0] == rows.order[0].variable}

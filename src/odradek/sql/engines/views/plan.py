@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -11,10 +12,12 @@ from typing import ClassVar, Final, Literal, NamedTuple
 from odradek.sql.engines.views.relations import Call, Retention, SortKey, Variable, WindowCall
 from odradek.sql.engines.views.sources import ViewSource
 from odradek.sql.errors import LimitExceeded
+from odradek.sql.language.catalog.model import Watermark
 from odradek.sql.language.formats.spec import FormatSpec
 from odradek.sql.language.functions.standard.revisions import FIRST_REVISION
 from odradek.sql.language.syntax.expressions import Expression, FunctionCall
 from odradek.sql.language.syntax.formatting import format_expression
+from odradek.sql.language.syntax.watermarks import duration_text
 from odradek.sql.language.types.schema import Column, Schema
 from odradek.sql.language.types.sql_types import STRING, SqlType, nested_types
 
@@ -72,6 +75,27 @@ class Input:
         return self.columns[: self.key_width]
 
 
+class Closing(NamedTuple):
+    """No later change reaches the state whose `column` is more than `lag_us` before the watermark.
+
+    That state is whole `groups` or rows, the groups of `sessions` that end there, or the `history` of a window's partitions.
+    """
+
+    column: Variable
+    unit_us: int
+    lag_us: int
+    kind: Literal["groups", "sessions", "history"] = "groups"
+
+    def bound(self, watermark_ms: int) -> int:
+        """The values below this one are closed."""
+        return -((self.lag_us - watermark_ms * 1_000) // self.unit_us)
+
+    def __str__(self) -> str:
+        verb, lag_ms = ("reaches", self.lag_us // 1_000 + 1) if self.lag_us % 1_000_000 else ("passes", self.lag_us // 1_000)
+        shift = f" {'+' if lag_ms > 0 else '-'} {duration_text(abs(lag_ms))}" if lag_ms else ""
+        return f"until the watermark {verb} {self.column.name}{shift}"
+
+
 @dataclass(eq=False)
 class Step:
     """`columns` are those of the output."""
@@ -81,9 +105,13 @@ class Step:
     number: int = field(default=0, init=False)
     # Whether the number of output rows can grow for as long as a stream does.
     is_unbounded: bool = field(default=False, init=False)
+    # For each input, when its state is removed. Empty if the step uses no watermark.
+    closings: tuple[Closing | None, ...] = field(default=(), init=False)
 
     kind: ClassVar[str] = "VALUES"
     uses_clock: ClassVar[bool] = False
+    # What lets a watermark bound its state.
+    bounding_clause: ClassVar[str] = ""
 
     @property
     def id(self) -> str:
@@ -111,7 +139,19 @@ class Step:
     def state(self) -> str:
         return "nothing"
 
+    def advice(self) -> str:
+        """How to bound the state, if it grows without limit."""
+        if self.closings or self.is_bounded or not (self.bounding_clause and self.has_unbounded_input):
+            return ""
+        streams = [read.source for read in upstream_sources(self) if read.source.key is None and not read.source.definition.watermark]
+        if len(self.inputs) > 1 and not all(any(flow.producer.is_unbounded for flow in rows.flows) for rows in self.inputs):
+            # A change of a table affects its matches of any age.
+            return ""
+        return ", and ".join([*(source.watermark_advice for source in streams[:1]), f"use {self.bounding_clause}"])
+
     def _growth(self, unit: str = "row") -> str:
+        if self.closings:
+            return str(self.closings[0])
         return f"grows without limit, with each new {unit}" if self.has_unbounded_input else "bounded by the size of its input"
 
 
@@ -121,12 +161,18 @@ class ReadStep(Step):
 
     kind = "SOURCE"
     source: ViewSource
+    # The column by which it drops late records, if the view uses the source's watermark.
+    time: Variable | None = field(default=None, init=False)
 
     def parameters(self) -> Iterable[object]:
-        return [self.source.topic]
+        return [self.source.topic, self.source.definition.watermark] if self.time else [self.source.topic]
 
     def describe(self) -> str:
-        return f"{self.source.name} from topic {self.source.topic}, columns: {_listed(self.columns) or 'none'}"
+        text = f"{self.source.name} from topic {self.source.topic}, columns: {_listed(self.columns) or 'none'}"
+        watermark = self.source.definition.watermark
+        if self.time is None or watermark is None:
+            return text
+        return f"{text} | watermark: {watermark.column}" + f" - {duration_text(watermark.lateness_ms)}" * bool(watermark.lateness_ms)
 
 
 class TableStep(Step):
@@ -156,6 +202,7 @@ class AggregateStep(Step):
     """Returns the keys and then the results of the calls."""
 
     kind = "AGGREGATE"
+    bounding_clause = "a window of the watermark's column in GROUP BY"
     calls: Sequence[Call]
     is_total: bool
     retention: Retention | None
@@ -206,6 +253,7 @@ class JoinStep(Step):
     """Returns the left columns, and then the right columns or the mark."""
 
     kind = "JOIN"
+    bounding_clause = "a condition on both times, such as b.ts BETWEEN a.ts AND a.ts + INTERVAL '1 hour'"
     join_kind: str
     # The operators that compare the leading columns of the two inputs: the keys, and then at most one inequality.
     comparisons: Sequence[str]
@@ -223,7 +271,13 @@ class JoinStep(Step):
         return f"{'exists' if self.join_kind == 'MARK' else self.join_kind.lower()} on {' AND '.join(tests) or 'true'}"
 
     def state(self) -> str:
-        return f"one entry per distinct row of each input; {self._growth()}"
+        if not self.closings:
+            return f"one entry per distinct row of each input; {self._growth()}"
+        bounds = []
+        for side, rows, closing in zip(("left", "right"), self.inputs, self.closings, strict=True):
+            is_unbounded = any(flow.producer.is_unbounded for flow in rows.flows)
+            bounds.append(f"{side}: {closing or ('grows without limit, with each new row' if is_unbounded else 'bounded by its size')}")
+        return f"one entry per distinct row of each input; {'; '.join(bounds)}"
 
 
 @dataclass(eq=False)
@@ -231,6 +285,7 @@ class TopStep(Step):
     """Returns the input columns and the rank. Unless `shows_rank` is set, the rank is 0, so rows that only move are not updated."""
 
     kind = "TOP"
+    bounding_clause = "a window of the watermark's column in PARTITION BY"
     function: str
     order: Sequence[SortKey]
     first: int
@@ -273,6 +328,7 @@ class WindowStep(Step):
     """Returns the input columns, and then the results of the calls."""
 
     kind = "WINDOW"
+    bounding_clause = "ORDER BY the watermark's column with a frame that ends, or a window of that column in PARTITION BY"
     order: Sequence[SortKey]
     calls: Sequence[WindowCall]
     rows_max: int
@@ -297,7 +353,23 @@ class WindowStep(Step):
             is_running = any(one.is_running for one in self.calls)
             work, unit = "the later rows that it affects" if is_running else "the nearby rows", "per moving frame or group of ties"
         limits = f"{self.rows_max:,} rows {unit}, {WINDOW_ROW_BYTES_MAX >> 10} KiB per row"
-        return f"one entry per row; {self._growth()} | a change recomputes {work}; limit: {limits}"
+        growth = self._growth()
+        if any(closing and closing.kind == "history" for closing in self.closings):
+            growth += ", and then " + ("each partition's last rows" if self.time_reach is None else "while a later frame can reach it")
+        return f"one entry per row; {growth} | a change recomputes {work}; limit: {limits}"
+
+    @property
+    def time_reach(self) -> int | None:
+        """The most by which two rows that affect each other can differ in the first sort key, if that is limited."""
+        distances = []
+        for call, (unit, start, end, _), _ in self.calls:
+            if call.function == "SESSION":
+                distances.append(call.constant or 0)
+            elif unit == "RANGE" and start is not None and end is not None:
+                distances += [abs(start), abs(end)]
+            else:
+                return None
+        return math.ceil(max(distances))
 
 
 @dataclass(eq=False)
@@ -305,6 +377,7 @@ class TileStep(Step):
     """Returns the input columns and NTILE(count)."""
 
     kind = "TILES"
+    bounding_clause = TopStep.bounding_clause
     order: Sequence[SortKey]
     count: int
 
@@ -368,6 +441,77 @@ class ResultStep(Step):
     def state(self) -> str:
         return f"the rows of the result; {self._growth()}"
 
+    def advice(self) -> str:
+        return "keep a time in the result, and add WITH (RETENTION = '7 DAYS')" if self.has_unbounded_input else ""
+
+
+@dataclass(eq=False)
+class FinalStep(ResultStep):
+    """Publishes each row once `time` is closed. That is the last column of its input, and is not published."""
+
+    time: Variable
+    retention: Retention | None
+
+    def parameters(self) -> Iterable[object]:
+        return self.is_unique, "final", self.retention and self.retention.span_ms
+
+    def describe(self) -> str:
+        return f"{super().describe()}, final rows"
+
+    def state(self) -> str:
+        growth = "bounded by the retention" if self.retention else "grows without limit, with each new row"
+        return f"each open row {self.closings[0]}, and the rows of the result; {growth}"
+
+    def advice(self) -> str:
+        return "" if self.retention else "add WITH (RETENTION = '7 DAYS')"
+
+
+@dataclass(eq=False)
+class RetentionStep(Step):
+    """Retracts the rows whose `time` is closed, and precedes the watermark by more than the retention."""
+
+    kind = "RETENTION"
+    retention: Retention
+
+    @property
+    def time(self) -> Variable:
+        return self.retention.time
+
+    @property
+    def is_bounded(self) -> bool:
+        return True
+
+    def parameters(self) -> Iterable[object]:
+        return [self.retention.span_ms]
+
+    def describe(self) -> str:
+        return f"{duration_text(self.retention.span_ms)} by {self.time.name}"
+
+    def state(self) -> str:
+        return "one entry per distinct row; bounded by the retention"
+
+
+def _with_producers(steps: Iterable[Step]) -> set[Step]:
+    found, unvisited = set[Step](), list(steps)
+    while unvisited:
+        if (step := unvisited.pop()) not in found:
+            found.add(step)
+            unvisited += (flow.producer for rows in step.inputs for flow in rows.flows)
+    return found
+
+
+def upstream_sources(step: Step) -> list[ReadStep]:
+    return sorted((found for found in _with_producers([step]) if isinstance(found, ReadStep)), key=lambda read: read.number)
+
+
+def timed_steps(steps: Sequence[Step]) -> set[Step]:
+    """Return the steps on the way from a source with a watermark to a step that uses it."""
+    needed, timed = _with_producers(step for step in steps if step.closings), set[Step]()
+    for step in filter(needed.__contains__, steps):
+        if (isinstance(step, ReadStep) and step.time) or any(flow.producer in timed for rows in step.inputs for flow in rows.flows):
+            timed.add(step)
+    return timed
+
 
 @dataclass(frozen=True)
 class TransactionLog:
@@ -394,6 +538,8 @@ class ViewPlan:
     transactions: TransactionLog | None = field(default=None, kw_only=True)
     stored_fingerprint: str | None = field(default=None, kw_only=True)
     function_revision: int = field(default=FIRST_REVISION, kw_only=True)
+    # What the order of each task's final rows guarantees.
+    watermark: Watermark | None = field(default=None, kw_only=True)
 
     @property
     def schema(self) -> Schema:
@@ -420,6 +566,10 @@ class ViewPlan:
         return any(step.uses_clock for step in self.steps)
 
     @property
+    def has_watermarks(self) -> bool:
+        return any(step.closings for step in self.steps)
+
+    @property
     def depth(self) -> int:
         """How often a change can pass through the repartition topic. Large jobs need further passes."""
         depths: dict[Step, int] = {}
@@ -434,7 +584,7 @@ class ViewPlan:
             return self.stored_fingerprint
         parts: list[object] = [FORMAT_VERSION, self.transactions.topic] if self.transactions else [FORMAT_VERSION]
         for step in self.steps:
-            parts += [step.id, *step.parameters()]
+            parts += [step.id, *step.parameters(), *step.closings]
             for one in step.inputs:
                 parts += [_listed(one.columns), *one.types, one.key_width, one.is_local, one.is_append_only]
                 for producer, stages in one.flows:
@@ -447,6 +597,8 @@ class ViewPlan:
 
         def lines(step: Step, depth: int, route: str) -> Iterator[str]:
             state = "shared with the same step above" if step in seen and step.inputs else step.state()
+            if step not in seen and (advice := step.advice()):
+                state += f" | to bound it, {advice}"
             seen.add(step)
             changes = f" | changes: {counts[step.id]}" if counts and step.id in counts else ""
             yield f"{'  ' * depth} > [ {step.kind} ] {step.describe()} | stores: {state}{route}{changes}\n"

@@ -5,16 +5,17 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import cache
-from typing import Final
+from typing import Final, NamedTuple
 
 from odradek.sql.engines.views.algebra import Algebra
 from odradek.sql.engines.views.domains import is_exact
+from odradek.sql.engines.views.event_time.planning import plan_with_watermarks
 from odradek.sql.engines.views.expiry import find_expiries
 from odradek.sql.engines.views.late_expiry import with_late_expiry
 from odradek.sql.engines.views.lowering import Lowering
 from odradek.sql.engines.views.plan import ROW_ID, ViewPlan, too_many_steps
 from odradek.sql.engines.views.pushdown import Pushdown
-from odradek.sql.engines.views.relations import SingleValue, Variable, unsupported, unsupported_correlation
+from odradek.sql.engines.views.relations import Relation, SingleValue, Variable, unsupported, unsupported_correlation
 from odradek.sql.engines.views.select import Shared
 from odradek.sql.engines.views.sources import ViewSource
 from odradek.sql.engines.views.translation import Translator
@@ -33,6 +34,7 @@ from odradek.sql.language.syntax.parameters import nodes_of
 from odradek.sql.language.types.schema import Column
 
 _UNORDERED: Final = "A view does not keep its rows in order. Repeat ORDER BY in the query that reads it."
+_FINAL_ROWS_EXPIRE: Final = "The retention deletes old rows, so the view's topic gets a tombstone for each."
 
 
 def result_columns(query: ast.Query, sources: Callable[[ast.SourceRef], ViewSource], functions: Functions) -> tuple[Column, ...]:
@@ -79,24 +81,38 @@ def plan_view(
     functions: Functions,
     *,
     retention_ms: int | None = None,
+    is_final: bool = False,
     kept_key: Sequence[str] = (),
     keeps_first_rules: bool = False,
     rejects_differences: bool = False,
 ) -> ViewPlan:
     """Raises SqlError. `retention_ms` applies to each GROUP BY that has a window or a time bucket.
 
+    If a watermark closes the rows of the result, the retention applies to those instead.
+
     `kept_key` is the key of the view to replace, which the plan has too if it can.
     """
     for node in nodes_of(query):
         _check_supported(node)
-    find, shared = cache(sources), Shared(Algebra(functions, keeps_first_rules=keeps_first_rules), retention_ms)
+    found: list[ViewSource] = []
+
+    @cache
+    def find(reference: ast.SourceRef) -> ViewSource:
+        found.append(sources(reference))
+        return found[-1]
+
+    shared = Shared(Algebra(functions, keeps_first_rules=keeps_first_rules), retention_ms)
     binder = Binder(find, functions, is_three_valued=True)
     try:
         bound = binder.bind(query)
         differences = [*binder.labels.warnings, *_storage_warnings(binder, bound)]
         if rejects_differences:
             reject_differences(differences)
-        plan = _plan(bound, shared, kept_key)
+        plan = None
+        if is_final or any(source.definition.watermark for source in found):
+            plan = _timed_plan(bound, Algebra(functions), kept_key, is_final=is_final, retention_ms=retention_ms)
+            shared.uses_retention = plan is not None
+        plan = plan or _plan(bound, shared, kept_key)
         _check_stages(plan, shared.algebra)
     except RecursionError:
         raise too_many_steps() from None
@@ -111,7 +127,16 @@ def plan_view(
     return replace(plan, columns=tuple(replace(column, label=own.label, source_type=own.source_type) for column, own in pairs))
 
 
-def _plan(query: tree.Query, shared: Shared, kept_key: Sequence[str]) -> ViewPlan:
+class _Result(NamedTuple):
+    """`keys` is None if the rows can have duplicates."""
+
+    relation: Relation
+    keys: list[Variable] | None
+    values: list[Variable]
+    columns: tuple[Column, ...]
+
+
+def _translated(query: tree.Query, shared: Shared, kept_key: Sequence[str]) -> _Result:
     algebra, names = shared.algebra, [column.name for column in query.columns]
     rows = Translator(shared).rows(query)
     if rows.correlation:
@@ -119,11 +144,30 @@ def _plan(query: tree.Query, shared: Shared, kept_key: Sequence[str]) -> ViewPla
     if ROW_ID in names:
         raise SqlError(f"The column name {ROW_ID} is reserved.", query.position, "Give the column an alias.")
     outputs = [replace(one, name=name) for one, name in zip(rows.compute(rows.outputs), names, strict=True)]
-    relation, lowering = Pushdown(algebra).push(rows.relation), Lowering(algebra)
+    relation = Pushdown(algebra).push(rows.relation)
     key = _record_key(algebra.unique_keys(relation), outputs, kept_key)
     columns = tuple(Column(one.name, one.type, "key" if index in (key or ()) else "value") for index, one in enumerate(outputs))
     values = [one for one, column in zip(outputs, columns, strict=True) if column.part == "value"]
     keys = None if key is None else [outputs[index] for index in key]
+    return _Result(relation, keys, values, columns)
+
+
+def _timed_plan(
+    query: tree.Query, algebra: Algebra, kept_key: Sequence[str], *, is_final: bool, retention_ms: int | None
+) -> ViewPlan | None:
+    """Return None if the view gains nothing from watermarks. It then drops no record."""
+    relation, keys, values, columns = _translated(query, Shared(algebra, None), kept_key)
+    timed = plan_with_watermarks(relation, keys, values, algebra, is_final=is_final, retention_ms=retention_ms)
+    # The RETENTION of a WINDOW clause can need the other plan.
+    if timed is None or (find_expiries(timed.steps).harmful and not is_final):
+        return None
+    notices = (_UNORDERED,) * bool(query.order_by) + tuple(algebra.notices) + (_FINAL_ROWS_EXPIRE,) * (is_final and bool(retention_ms))
+    return ViewPlan(timed.steps, columns, notices, watermark=timed.watermark)
+
+
+def _plan(query: tree.Query, shared: Shared, kept_key: Sequence[str]) -> ViewPlan:
+    algebra, lowering = shared.algebra, Lowering(shared.algebra)
+    relation, keys, values, columns = _translated(query, shared, kept_key)
     lowering.finish(relation, keys, values)
     # A view that may have state keeps its steps, and gets a warning instead.
     if find_expiries(lowering.steps).harmful and not algebra.keeps_first_rules:

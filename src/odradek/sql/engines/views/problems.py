@@ -13,6 +13,7 @@ from odradek.services.core import completeness
 from odradek.services.core.offset_values import value_name
 from odradek.sql.engines.streaming.processing_log import ProcessingFailure, row_error_handler
 from odradek.sql.engines.unread_spans import SPAN_PREFIX, UNREADABLE_RECORDS, spanned_count
+from odradek.sql.engines.views.event_time.late_records import late_warnings
 from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.language.expressions.text_order import KEEP_ORDER_HINT, NumericTextWarning
 from odradek.sql.language.formats.key_checks import AMBIGUOUS_KEYS
@@ -142,7 +143,7 @@ def warnings_of(counts: Counter[str]) -> list[str]:
     counts[UNREADABLE] += spanned_count(counts)
     found = [f"{what}: {counts[name]:,}. {hint}" for name, (what, hint) in _TEXTS.items() if counts[name] > 0]
     found += [name.removeprefix(_WAITING) for name in counts if name.startswith(_WAITING)]
-    return found + _differences(counts)
+    return found + late_warnings(counts) + _differences(counts)
 
 
 def faults_of(counts: Counter[str]) -> list[Finding]:

@@ -10,14 +10,26 @@ from typing import Final
 from odradek.client import Header
 from odradek.sql.engines.adhoc.run import picker
 from odradek.sql.errors import FormatError
-from odradek.sql.language.catalog.model import PSEUDO_NAMES, WINDOW_COLUMNS, Source, Upstream
+from odradek.sql.language.catalog.model import PSEUDO_NAMES, ROWTIME, WINDOW_COLUMNS, Source, Upstream
 from odradek.sql.language.catalog.skips import SkipSubject
 from odradek.sql.language.formats.codecs import Formats
 from odradek.sql.language.formats.json_coercion import CoercionError
 from odradek.sql.language.formats.json_rounding import rounded_path
 from odradek.sql.language.rows.source_rows import key_reader, record_reader, source_columns, topic_reader
+from odradek.sql.language.syntax.watermarks import EXAMPLE
 from odradek.sql.language.types.schema import Column
-from odradek.sql.language.types.sql_types import DOUBLE, DecimalType, Field, Row, StructType, nested_types
+from odradek.sql.language.types.sql_types import (
+    BIGINT,
+    DOUBLE,
+    TIMESTAMP,
+    TIMESTAMP_TZ,
+    TIMESTAMP_US,
+    DecimalType,
+    Field,
+    Row,
+    StructType,
+    nested_types,
+)
 from odradek.streams.records import RawRecord
 
 # The smallest precision of a decimal in the schema of a change event.
@@ -36,6 +48,8 @@ class ViewSource:
     is_declared: bool = True
     # For inferred columns in the standard dialect: a value must fit as in an ad hoc query, and numbers must not be ordered as text.
     checks_numbers: bool = False
+    # For a source with a watermark, the partitions of its topic when the view was planned.
+    partition_count: int = 1
 
     @property
     def name(self) -> str:
@@ -50,7 +64,25 @@ class ViewSource:
         """The primary key of a table, or None if each record adds a row."""
         source = self.definition
         columns = (*source.schema.keys, *(WINDOW_COLUMNS if source.window else ()))
-        return tuple(column.name for column in columns) if source.kind == "TABLE" else None
+        return tuple(column.name for column in columns) if source.kind == "TABLE" and source.watermark is None else None
+
+    @property
+    def related_times(self) -> Sequence[tuple[str, int, int | None]]:
+        """Like `Watermark.related`, for the column `Source.event_time`."""
+        source = self.definition
+        if source.timestamp is None or source.event_time != ROWTIME:
+            return () if source.watermark is None else source.watermark.related
+        column = source.schema.column(source.timestamp.column)
+        if column is None or column.type not in (TIMESTAMP, TIMESTAMP_US, TIMESTAMP_TZ, BIGINT):
+            return ()
+        # ROWTIME is smaller than a column of milliseconds whose value appears to have a finer unit.
+        return [(column.name, 0, 999 if column.type in (TIMESTAMP_US, TIMESTAMP_TZ) else None)]
+
+    @property
+    def watermark_advice(self) -> str:
+        if not self.is_declared:
+            return f"declare {self.name} as a stream with {EXAMPLE}"
+        return f"run ALTER STREAM {self.name} ADD {EXAMPLE}"
 
     @property
     def is_table(self) -> bool:

@@ -38,6 +38,7 @@ class TaskSection(IntEnum):
     LOADS = 18
     UNWRITABLE_ROWS = 19
     UNPUBLISHED_KEYS = 20
+    WATERMARKS = 30
 
 
 @final

@@ -42,6 +42,7 @@ CLASSES: Final[Mapping[str, type]] = {
     "WindowInfo": model.WindowInfo,
     "TimestampColumn": model.TimestampColumn,
     "ViewInfo": model.ViewInfo,
+    "Watermark": model.Watermark,
     "FormatSpec": FormatSpec,
     "ViewSource": ViewSource,
     # Expressions
@@ -92,6 +93,9 @@ CLASSES: Final[Mapping[str, type]] = {
     "TileStep": plan.TileStep,
     "ClockStep": plan.ClockStep,
     "ResultStep": plan.ResultStep,
+    "Closing": plan.Closing,
+    "FinalStep": plan.FinalStep,
+    "RetentionStep": plan.RetentionStep,
     "TransactionLog": plan.TransactionLog,
     "ViewPlan": ViewPlan,
 }
@@ -100,6 +104,18 @@ _NOT_STORED: Final[Mapping[type, tuple[str, ...]]] = {
     schema.Column: ("source_type", "has_all_labels", "is_required"),
     expressions.Cast: ("is_text", "is_varchar", "size"),
     expressions.ColumnRef: ("may_be_row",),
+}
+# These fields are stored only with another value, so that a release without them can run a plan that does not need them.
+_OMITTED_DEFAULTS: Final[Mapping[str, object]] = {
+    "function_revision": FIRST_REVISION,
+    "checks_keys": False,
+    "checks_numbers": False,
+    "likely_format": "",
+    "closings": (),
+    "is_final": False,
+    "partition_count": 1,
+    "time": None,
+    "watermark": None,
 }
 _NAMES: Final = {cls: name for name, cls in CLASSES.items()}
 _COLLECTIONS: Final = {"tuple": tuple, "list": list, "frozenset": frozenset, "dict": dict}
@@ -158,15 +174,9 @@ class _Encoder:
             raise TypeError(f"{cls.__qualname__} cannot be part of a plan, because stored_plan.CLASSES does not list it")
         if id(value) not in self._indexes:
             fields = {name: self.encode(getattr(value, name)) for name in stored_fields(cls)}
-            if fields.get("function_revision") == FIRST_REVISION:
-                # A server of a release without revisions can then run the plan.
-                del fields["function_revision"]
-            if fields.get("checks_keys") is False:
-                del fields["checks_keys"]
-            if fields.get("checks_numbers") is False:
-                del fields["checks_numbers"]
-            if fields.get("likely_format") == "":
-                del fields["likely_format"]
+            for name in fields.keys() & _OMITTED_DEFAULTS.keys():
+                if getattr(value, name) == _OMITTED_DEFAULTS[name]:
+                    del fields[name]
             self._indexes[id(value)] = len(self.objects)
             self.objects.append((_NAMES[cls], fields))
         return ["object", self._indexes[id(value)]]

@@ -12,6 +12,7 @@ from odradek.sql.engines.streaming.processing_log import ProcessingFailure
 from odradek.sql.engines.streaming.topology import TableAccess
 from odradek.sql.engines.views.compute_task import ComputeTask
 from odradek.sql.engines.views.encoding import are_plain, normalized, pack, row_decoder
+from odradek.sql.engines.views.event_time.reader import TimedReader
 from odradek.sql.engines.views.exchange import TOPIC, View
 from odradek.sql.engines.views.indexes import stored_sort_key
 from odradek.sql.engines.views.plan import ReadStep, ViewPlan
@@ -129,9 +130,16 @@ def build_view(
 def _reading(view: View, topic: str, node: NodeContext) -> Process:
     steps = [step for step in view.plan.steps if isinstance(step, ReadStep) and step.source.topic == topic]
     log = view.plan.transactions
-    readers = open_readers(view, steps, node, log) if log else [open_reader(view, step, node) for step in steps]
+    readers = (
+        open_readers(view, steps, node, log) if log else [(TimedReader if step.time else open_reader)(view, step, node) for step in steps]
+    )
+    timed_readers = [reader for reader in readers if isinstance(reader, TimedReader)]
 
     def process(key: None, records: Iterator[RawRecord]) -> None:
+        if any(reader.is_waiting for reader in timed_readers):
+            # The records stay in the task's queue.
+            node.context.is_interrupted = True
+            return
         batch = list(records)
         for reader in readers:
             reader.process(batch)

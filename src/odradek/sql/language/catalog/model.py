@@ -10,6 +10,7 @@ from odradek.changes.catalog import ROW_KEY
 from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.skips import SkipDecisions, Skips, SkipSubject
 from odradek.sql.language.formats.spec import FormatSpec
+from odradek.sql.language.syntax.watermarks import WatermarkClause, duration_text
 from odradek.sql.language.types.schema import Column, Schema
 from odradek.sql.language.types.sql_types import BIGINT, INTEGER
 
@@ -44,12 +45,28 @@ class TimestampColumn:
 
 
 @dataclass(frozen=True)
+class Watermark:
+    """A record is late if its `column` is more than `lateness_ms` before that of an earlier record."""
+
+    column: str
+    lateness_ms: int
+    # For a view: its other time columns, each with the least and the most microseconds by which it follows `column`.
+    related: tuple[tuple[str, int, int | None], ...] = ()
+
+    @property
+    def clause(self) -> WatermarkClause:
+        return WatermarkClause(self.column, duration_text(self.lateness_ms) if self.lateness_ms else None)
+
+
+@dataclass(frozen=True)
 class ViewInfo:
     """A materialized view's query, and its columns in the order of that query. Its schema may also have a hidden key."""
 
     definition: str
     columns: tuple[Column, ...]
     is_renamed: bool = False
+    # EMIT ON WINDOW CLOSE.
+    is_final: bool = False
 
 
 @dataclass(frozen=True)
@@ -104,6 +121,16 @@ class Source:
     # Whether its statement has PARTITIONER, and whether it has PRELOAD.
     states_partitioner: bool = False
     states_preload: bool = False
+    # A view has one if it writes final rows in the order of their time.
+    watermark: Watermark | None = None
+
+    @property
+    def event_time(self) -> Column | None:
+        """The column that decides whether a record is late. ROWTIME stands for the TIMESTAMP column."""
+        if self.watermark is None:
+            return None
+        is_rowtime = self.timestamp is not None and self.timestamp.column == self.watermark.column
+        return ROWTIME if is_rowtime else self.schema.column(self.watermark.column) or ROWTIME
 
     @property
     def database(self) -> str | None:

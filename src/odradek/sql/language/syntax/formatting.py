@@ -11,6 +11,7 @@ from odradek.sql.language.syntax import expressions as e
 from odradek.sql.language.syntax import queries as q
 from odradek.sql.language.syntax import statements as s
 from odradek.sql.language.syntax.tokens import RESERVED
+from odradek.sql.language.syntax.watermarks import WatermarkClause
 from odradek.sql.language.types.sql_types import backquoted
 
 Quote: TypeAlias = Callable[[str], str]
@@ -225,7 +226,8 @@ def format_statement(statement: s.Statement, quote: Quote = quoted_if_needed) ->
         case s.QueryStatement(query):
             return format_query(query, quote) + ";"
         case s.CreateSource():
-            columns = ", ".join(_column(column, quote) for column in statement.columns)
+            watermarks = [format_watermark(statement.watermark, quote)] if statement.watermark else []
+            columns = ", ".join([*(_column(column, quote) for column in statement.columns), *watermarks])
             return (
                 _create(statement, "SOURCE " * statement.is_source, quote)
                 + (columns and f" ({columns})")
@@ -239,7 +241,8 @@ def format_statement(statement: s.Statement, quote: Quote = quoted_if_needed) ->
         case s.CreateAsSelect():
             return f"{_create(statement, '', quote)}{format_properties(statement.properties)} AS {format_query(statement.query, quote)};"
         case s.CreateView(name, query, properties):
-            return f"CREATE MATERIALIZED VIEW {quote(name)}{format_properties(properties)} AS {format_query(query, quote)};"
+            emit = "\nEMIT ON WINDOW CLOSE" * statement.is_final
+            return f"CREATE MATERIALIZED VIEW {quote(name)}{format_properties(properties)} AS {format_query(query, quote)}{emit};"
         case s.InsertSelect(name, query, properties):
             return f"INSERT INTO {quote(name)}{format_properties(properties)} {format_query(query, quote)};"
     return statement.text
@@ -282,6 +285,11 @@ def _create(statement: s.CreateSource | s.CreateAsSelect, source: str, quote: Qu
 def _column(column: s.ColumnDefinition, quote: Quote) -> str:
     constraint = column.constraint if column.header_key is None else f"HEADER({string_literal(column.header_key)})"
     return " ".join(filter(None, (quote(column.name), column.type.format(quote), "NOT NULL" * column.is_required, constraint)))
+
+
+def format_watermark(watermark: WatermarkClause, quote: Quote) -> str:
+    shift = "" if watermark.interval is None else f" - INTERVAL {string_literal(watermark.interval)}"
+    return f"WATERMARK FOR {quote(watermark.column)} AS {quote(watermark.column)}{shift}"
 
 
 def format_properties(properties: s.Properties) -> str:

@@ -137,10 +137,16 @@ class QueryParser:
             raise LimitExceeded(f"A query may switch between UNION and UNION ALL at most {MAX_QUERY_NESTING} times.", position)
         return ast.Union(tuple(parts), distinct, operator=operator, position=position)
 
+    def _emit(self) -> Literal["CHANGES", "FINAL"] | None:
+        cursor = self._cursor
+        if cursor.accept("EMIT", "ON", "WINDOW", "CLOSE"):
+            return "FINAL"
+        return cast("Literal['CHANGES', 'FINAL']", cursor.one_of("CHANGES", "FINAL")) if cursor.accept("EMIT") else None
+
     def _final_clauses(self, query: Query, ctes: tuple[ast.CommonTable, ...]) -> Query:
         cursor = self._cursor
         order_by = self._analytics.order_by()
-        emit = cast("Literal['CHANGES', 'FINAL']", cursor.one_of("CHANGES", "FINAL")) if cursor.accept("EMIT") else None
+        emit = self._emit()
         offset = self._count("OFFSET")
         limit = None if cursor.accept("LIMIT", "ALL") else self._count("LIMIT")
         offset = self._count("OFFSET") if offset is None else offset
@@ -248,6 +254,8 @@ class QueryParser:
     def _at_clause(self, ahead: int) -> bool:
         first, second = self._cursor.peek(ahead), self._cursor.peek(ahead + 1)
         starts_count = second.kind == "integer" or (self._cursor.is_standard and second.key in ("NULL", "CAST", "("))
+        if (first.key, second.key) == ("EMIT", "ON"):
+            return self._cursor.peek(ahead + 2).key == "WINDOW"
         return (first.key, second.key) in _CLAUSE_STARTS or (first.key == "OFFSET" and starts_count)
 
     def _accept_keys(self, word: str) -> bool:

@@ -20,6 +20,7 @@ from odradek.sql.language.syntax.query_parser import QueryParser
 from odradek.sql.language.syntax.sink_parser import at_sink, parse_sink
 from odradek.sql.language.syntax.standard_types import at_narrow_type, at_real
 from odradek.sql.language.syntax.statements import SourceKind, Statement
+from odradek.sql.language.syntax.watermarks import WatermarkClause, watermark_clause
 from odradek.sql.language.types import sql_types
 
 
@@ -30,7 +31,7 @@ class _KeyConstraint(NamedTuple):
     position: Position
 
 
-def _with_primary_key(elements: Sequence[ast.ColumnDefinition | _KeyConstraint]) -> tuple[ast.ColumnDefinition, ...]:
+def _with_primary_key(elements: Sequence[ast.ColumnDefinition | _KeyConstraint | WatermarkClause]) -> tuple[ast.ColumnDefinition, ...]:
     columns = tuple(element for element in elements if isinstance(element, ast.ColumnDefinition))
     for names, position in (element for element in elements if isinstance(element, _KeyConstraint)):
         if any(column.constraint == "PRIMARY KEY" for column in columns):
@@ -147,8 +148,10 @@ class StatementParser:
         is_required = is_required or cursor.accept("NOT", "NULL")
         return replace(column, label=label, is_widened=is_widened, is_real=is_real, is_required=is_required)
 
-    def _table_element(self) -> ast.ColumnDefinition | _KeyConstraint:
+    def _table_element(self) -> ast.ColumnDefinition | _KeyConstraint | WatermarkClause:
         cursor = self._cursor
+        if cursor.accept("WATERMARK", "FOR"):
+            return self._watermark()
         if cursor.at("CONSTRAINT") and (cursor.peek(2).key, cursor.peek(3).key, cursor.peek(4).key) == ("PRIMARY", "KEY", "("):
             cursor.index += 2
         if not cursor.at("PRIMARY", "KEY", "("):
@@ -156,6 +159,11 @@ class StatementParser:
         position = cursor.position
         cursor.accept("PRIMARY", "KEY")
         return _KeyConstraint(cursor.enclosed(cursor.name), position)
+
+    def _watermark(self) -> WatermarkClause:
+        column = self._cursor.name()
+        self._cursor.expect("AS")
+        return watermark_clause(column, self._queries.expressions.expression())
 
     def _constrained(self, name: str, sql_type: sql_types.SqlType, position: Position) -> ast.ColumnDefinition:
         cursor = self._cursor
@@ -204,12 +212,14 @@ class StatementParser:
         name = self._source_name()
         elements = cursor.enclosed(self._table_element) if cursor.at("(") else ()
         columns, properties = _with_primary_key(elements), self._properties()
-        if not columns and not is_source and cursor.accept("AS"):
+        if not elements and not is_source and cursor.accept("AS"):
             return ast.CreateAsSelect(kind, name, self._queries.query(), properties, or_replace, if_not_exists)
-        has_key_constraint = len(columns) < len(elements)
-        return ast.CreateSource(
-            kind, name, columns, properties, or_replace, if_not_exists, is_source, has_key_constraint=has_key_constraint
-        )
+        has_key_constraint = any(isinstance(element, _KeyConstraint) for element in elements)
+        watermarks = [element for element in elements if isinstance(element, WatermarkClause)]
+        if len(watermarks) > 1:
+            raise SqlError("A stream can have only one WATERMARK.", hint="For another time, declare a second stream over the same topic.")
+        source = ast.CreateSource(kind, name, columns, properties, or_replace, if_not_exists, is_source)
+        return replace(source, has_key_constraint=has_key_constraint, watermark=next(iter(watermarks), None))
 
     def _accept_view(self) -> bool:
         cursor = self._cursor
@@ -223,19 +233,22 @@ class StatementParser:
         columns, properties = self._column_names(), self._properties()
         cursor.expect("AS")
         query = self._queries.query()
-        if query.emit is not None:
-            raise SqlError("A view has no EMIT clause.", query.position, "Remove it: every change updates the view.")
+        if query.emit == "CHANGES":
+            raise SqlError("A view has no EMIT CHANGES clause.", query.position, "Remove it: every change updates the view.")
+        is_final, query = query.emit is not None, replace(query, emit=None)
         if cursor.at("WITH", "NO", "DATA"):
             raise cursor.unexpected("A view is always filled. PAUSE stops its updates.")
         cursor.accept("WITH", "DATA")
         if columns:
             query = Select((AllColumns(),), Subquery(query, name, columns))
-        return ast.CreateView(name, query, properties, or_replace, if_not_exists)
+        return ast.CreateView(name, query, properties, or_replace, if_not_exists, is_final)
 
     def _create_plain_view(self, or_replace: bool) -> Statement:
         view = self._create_view(or_replace)
         if view.properties:
             raise SqlError("A plain view has no properties.", hint="Remove WITH (...), or use CREATE MATERIALIZED VIEW.")
+        if view.is_final:
+            raise SqlError("A plain view has no EMIT clause.", hint="Remove it, or use CREATE MATERIALIZED VIEW.")
         return ast.CreatePlainView(view.name, view.query, or_replace, view.if_not_exists)
 
     def _create_index(self) -> Statement:
@@ -369,6 +382,10 @@ class StatementParser:
             raise cursor.unexpected("Expected RENAME TO or OWNER TO. To change a view's query or columns, use CREATE OR REPLACE.")
         if cursor.at("SKIP") or cursor.at("SET", "("):
             return self._alter_skips(cast("SourceKind", what), name)
+        if cursor.accept("DROP", "WATERMARK"):
+            return ast.AlterSource(cast("SourceKind", what), name, ())
+        if cursor.accept("ADD", "WATERMARK", "FOR"):
+            return ast.AlterSource(cast("SourceKind", what), name, (), self._watermark())
         return ast.AlterSource(cast("SourceKind", what), name, cursor.separated(self._added_column))
 
     def _alter_skips(self, kind: SourceKind | typing.Literal["TOPIC"], name: str) -> Statement:

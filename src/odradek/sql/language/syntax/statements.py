@@ -11,6 +11,7 @@ from odradek.changes.database_url import DatabaseUrl
 from odradek.changes.source_config import WHOLE_DATABASE, SourceScope
 from odradek.sql.language.syntax.expressions import Expression, Literal, Node
 from odradek.sql.language.syntax.queries import Duration, Query, SourceRef
+from odradek.sql.language.syntax.watermarks import WatermarkClause
 from odradek.sql.language.types.sql_types import SqlType
 
 SourceKind: TypeAlias = typing.Literal["STREAM", "TABLE"]
@@ -56,6 +57,7 @@ class CreateSource(Statement):
     is_source: bool = False
     # Whether its key is written as `PRIMARY KEY (names)`.
     has_key_constraint: bool = field(default=False, compare=False, kw_only=True)
+    watermark: WatermarkClause | None = field(default=None, kw_only=True)
 
 
 @dataclass(frozen=True)
@@ -135,6 +137,8 @@ class CreateView(Statement):
     properties: Properties
     or_replace: bool = False
     if_not_exists: bool = False
+    # EMIT ON WINDOW CLOSE, which `query` does not have.
+    is_final: bool = False
 
 
 @dataclass(frozen=True)
@@ -261,9 +265,12 @@ class DropSource(Statement):
 
 @dataclass(frozen=True)
 class AlterSource(Statement):
+    """Without `columns`, it replaces the watermark, or drops it."""
+
     kind: SourceKind
     name: str
     columns: tuple[ColumnDefinition, ...]
+    watermark: WatermarkClause | None = None
 
 
 @dataclass(frozen=True)

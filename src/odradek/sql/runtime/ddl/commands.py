@@ -59,6 +59,7 @@ from odradek.sql.runtime.ddl.topics import kept_ms, topic_to_create
 from odradek.sql.runtime.ddl.view_commands import create_view, suggesting_view
 from odradek.sql.runtime.ddl.view_query import ViewQueryPlan
 from odradek.sql.runtime.ddl.view_readers import check_readers_follow, check_used_columns
+from odradek.sql.runtime.ddl.watermarks import with_watermark
 
 VIEW_STATEMENTS: Final = (CreateView, CreatePlainView, RenameView, CreateIndex, DropIndex)
 COMMAND_STATEMENTS: Final = (
@@ -176,6 +177,8 @@ def _create(statement: CreateSource, text: str, catalog: Catalog, facts: Facts, 
     if skipped := _skipped(statement, catalog):
         return skipped
     source = with_stored_types(facts.with_time_units(declared_source(statement, clause, text, facts, catalog.sources.get(statement.name))))
+    if statement.watermark is not None:
+        source = with_watermark(source, statement.watermark, facts)
     topic = topic_to_create(source, clause, facts)
     if source.name in catalog.sources:
         if source.is_view_or_captured:
@@ -326,6 +329,12 @@ def _alter(statement: AlterSource, text: str, catalog: Catalog, facts: Facts) ->
         raise SqlError(message, hint=f"Use ALTER {source.kind}.")
     if source.is_derived:
         raise NotSupported("ALTER command is not supported for CREATE ... AS statements.", hint="Use CREATE OR REPLACE.")
+    if not statement.columns:
+        altered = with_watermark(replace(source, statement=f"{source.statement}\n{text}"), statement.watermark, facts)
+        views = [query.sink for query in catalog.readers(name) if query.kind == "VIEW" and altered.watermark != source.watermark]
+        notices = ("Existing views keep their plans. To apply the change to one, run its statement again with CREATE OR REPLACE.",)
+        message = f"{kind.capitalize()} {name} altered."
+        return Command(catalog.with_source(altered), command_id(kind, name, "alter"), message, notices=notices if views else ())
     schema = source.schema
     for added in statement.columns:
         if schema.column(added.name) is not None:

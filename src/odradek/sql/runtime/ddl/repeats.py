@@ -23,6 +23,9 @@ def repeated(statement: Statement, catalog: Catalog, dialect: Dialect) -> str | 
             for query in catalog.writers(statement.name):
                 if statement in _parsed(query.statement, catalog, dialect):
                     return f"Query {query.id} is unchanged. To run a second copy, give that one a QUERY_ID."
+        case AlterSource(columns=()):
+            # A watermark can return to an earlier one.
+            return None
         case CreateSource() | CreateAsSelect() | AlterSource() if source := catalog.sources.get(statement.name):
             applied = _parsed(source.statement, catalog, dialect)
             # OR REPLACE picks up new settings and schemas, so it is planned again, unless a later ALTER or INSERT INTO prevents that.

@@ -144,6 +144,9 @@ def replanning_reason(query: PersistentQuery, catalog: Catalog, facts: Facts) ->
         or has_wider_topic_column(query, facts)
     ):
         return "input types"
+    inputs = view_plan_of(query).planned_inputs.items()
+    if any(name in catalog.sources and catalog.sources[name].watermark != planned.watermark for name, planned in inputs):
+        return "watermarks"
     return None if view_plan_of(query).plan_warning is None else "plan"
 
 
@@ -158,6 +161,8 @@ def _is_same(statement: CreateView, query: PersistentQuery | None, catalog: Cata
     if _is_outdated(query, catalog):
         return False
     known = view_plan_of(query).statement
+    if known.is_final != statement.is_final:
+        return False
     return known.properties == statement.properties and spelled_out(known.query) == ViewSources(catalog, facts).pin(statement.query)
 
 
@@ -201,6 +206,8 @@ def _view_query(statement: CreateView, text: str, catalog: Catalog, facts: Facts
             "To change PARTITIONS, also set KAFKA_TOPIC to a new topic." if name in catalog.sources else "Its sources can have any number."
         )
         raise SqlError("A view with CONSISTENCY = 'TRANSACTION' must have one partition.", hint=hint)
+    # The rows of several tasks are not in order.
+    sink = replace(sink, watermark=view.watermark if (topic or layout).partitions == 1 else None)
     shape = Shape(sink.schema.values, sink.schema.keys, sink.key_format, None, True)
     root = _Maintain("View", shape, tuple(plan_source_table(one).root for one in sources))
     topic_ids = facts.topic_ids([one.topic for one in sources if one.kind == "TABLE"])
@@ -257,6 +264,7 @@ def _new_plan(statement: CreateView, clause: WithClause, catalog: Catalog, facts
         sources.find,
         facts.functions,
         retention_ms=retention_ms,
+        is_final=statement.is_final,
         kept_key=kept_key,
         keeps_first_rules=may_have_state,
         rejects_differences=is_new and facts.dialect.is_standard,

@@ -54,7 +54,9 @@ def new_view_sink(statement: CreateView, view: ViewPlan, clause: WithClause, tex
     check_column_names(view.schema.columns, PSEUDO_NAMES)
     topic = clause.text("KAFKA_TOPIC") or (facts.setting("ksql.output.topic.name.prefix") or "") + statement.name
     sink = Source(statement.name, "TABLE", view.schema, topic, spec(view.schema.keys, True), spec(view.columns, False), statement=text)
-    return replace(sink, is_read_only=True, is_derived=True, view=ViewInfo(format_query(statement.query), view.columns))
+    return replace(
+        sink, is_read_only=True, is_derived=True, view=ViewInfo(format_query(statement.query), view.columns, is_final=statement.is_final)
+    )
 
 
 def placed(sink: Source, view: ViewPlan, clause: WithClause, catalog: Catalog, number: int) -> Source:
@@ -87,6 +89,8 @@ def replacing_sink(
         )
     new, topic, stated = new_view_sink(statement, view, clause, text, facts, old), facts.topic(old.topic), clause.text("KAFKA_TOPIC")
     conflict = topic_conflict(old, new, topic.partitions if topic else 1, follows_input_types=FOLLOWS_INPUT_TYPES in facts.recorded)
+    if any(source.view and source.view.is_final for source in (current, new)):
+        conflict = conflict or "the rows of EMIT ON WINDOW CLOSE"
     if current.topic in view.topics:
         raise SqlError(f"The view {new.name} cannot read its own topic, because it would depend on itself.")
     if conflict is not None and (stated == old.topic or not may_move):

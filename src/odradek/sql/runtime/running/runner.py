@@ -39,6 +39,7 @@ from odradek.sql.runtime.databases.source_catalogs import SourceCatalogs
 from odradek.sql.runtime.databases.transaction_start import transaction_start
 from odradek.sql.runtime.databases.view_fences import ViewFences
 from odradek.sql.runtime.ddl.view_query import ViewQueryPlan
+from odradek.sql.runtime.running.idle_partitions import IdlePartitions
 from odradek.sql.runtime.running.repartitioning import carry_over_progress, find_realignments
 from odradek.sql.runtime.running.runner_base import Runner
 from odradek.sql.runtime.running.unread_inputs import UnreadInputs
@@ -73,7 +74,7 @@ from odradek.streams.runtime.status import State as InstanceState
 from odradek.streams.runtime.status import distinct_warnings, dropped_by_reason
 from odradek.streams.runtime.time_sharing import TimeAccount
 from odradek.streams.runtime.worker import Worker
-from odradek.streams.settings import StreamsSettings
+from odradek.streams.settings import IDLE_PARTITION_MS, StreamsSettings
 from odradek.streams.topology.keyed_inputs import keyed_inputs
 from odradek.streams.topology.nodes import ReadAhead
 
@@ -472,11 +473,15 @@ class QueryRunner(Runner):
         if isinstance(query, RunnableView) and query.view.plan.transactions:
             fences = ViewFences(services.cluster, self._catalogs, deployment.application_id, query.view.plan)
             query.view.fences.request = fences.request
+        idle = None
+        if isinstance(query, RunnableView) and query.view.plan.has_watermarks:
+            idle = IdlePartitions(services.cluster.admin, deployment.application_id, query.view, instance.settings[IDLE_PARTITION_MS])
+            await idle.poll()
         await instance.start()
         self._state_path = instance.state_path
         self.running = Running(query, instance, Router(instance), codec)
         waits = [asyncio.ensure_future(one) for one in (instance.wait(), self._stopping.wait(), self._watch(instance))]
-        waits += [asyncio.ensure_future(service.run()) for service in (fences, self.output) if service is not None]
+        waits += [asyncio.ensure_future(service.run()) for service in (fences, idle, self.output) if service is not None]
         try:
             await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
         finally:

@@ -13,6 +13,7 @@ from typing import Final, final
 
 from odradek.client import ClientError, TopicPartition
 from odradek.sql.engines.unread_spans import OMITTED, SPAN_PREFIX, OpenSpan, open_spans, spanned_count
+from odradek.sql.engines.views.event_time.late_records import late_count
 from odradek.sql.engines.views.exchange import TOPIC
 from odradek.sql.engines.views.problems import (
     FAILED,
@@ -205,6 +206,8 @@ class ViewProgress:
         counts = total_counts(await self._offset_metadata())
         counts[UNREADABLE] += spanned_count(counts) + counts[OMITTED]
         dropped = {reason: counts[name] for name, reason in _DROP_REASONS.items() if counts[name]}
+        if late := late_count(counts):
+            dropped["late"] = late
         return {"dropped": dropped, "expressionErrors": max(counts[FAILED], 0)}
 
     async def has_errors(self) -> bool:

@@ -25,6 +25,7 @@ from odradek.sql.engines.streaming.environment import (
     HAS_NEW_FORMAT,
     HAS_SKIPS,
     HAS_STANDARD_ENCODING,
+    HAS_WATERMARK,
     MOVES_VIEW,
     QUERY_DEFAULTS,
     VIEW_PLAN,
@@ -240,7 +241,7 @@ def plan_change(state: State, change: Change, number: int, environment: Environm
                 version = ENCODING_RECORD_VERSION
             if HAS_NEW_FORMAT in outcome.command.facts:
                 version = ENCODING_RECORD_VERSION
-            if HAS_SKIPS in outcome.command.facts:
+            if HAS_SKIPS in outcome.command.facts or HAS_WATERMARK in outcome.command.facts:
                 version = SKIP_RECORD_VERSION
             if QUERY_DEFAULTS in outcome.command.facts or HAS_STANDARD_ENCODING in outcome.command.facts.get(VIEW_PLAN, ()):
                 version = DEFAULTS_RECORD_VERSION

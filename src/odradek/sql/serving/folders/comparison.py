@@ -70,7 +70,7 @@ def difference(wanted: Definition, existing: Definition, trial: Trial) -> str | 
         unstated.pop("ENCODING", None)
     differs = {
         **dict.fromkeys(unstated, True),
-        "query": queries[0] != queries[1],
+        "query": queries[0] != queries[1] or getattr(new, "is_final", False) != getattr(old, "is_final", False),
         "properties": _properties(new) != _properties(old),
         "settings": _lasting(settings.dialect.settings | settings.planning | streams) != _lasting(existing.settings),
         "columns for *": has_new_input and any(isinstance(one, AllColumns) for one in nodes_of(new.query)),

@@ -149,7 +149,8 @@ def _spellings(statement: Defining, trial: Trial, settings: SqlSettings) -> Iter
             kept["ON_ERROR"] = Literal("SKIP", STRING)
         else:
             kept.pop("ON_ERROR", None)
-        statement = replace(statement, columns=columns, properties=kept)
+        watermark = catalog.sources[statement.name].watermark
+        statement = replace(statement, columns=columns, properties=kept, watermark=watermark and watermark.clause)
     yield replace(statement, text=format_statement(statement))
 
 

@@ -26,6 +26,7 @@ from odradek.sql.engines.columnar.space import CopySpace
 from odradek.sql.engines.columnar.table_layout import ALL_KEYS, TableLayout
 from odradek.sql.engines.columnar.table_snapshot import Progress, TableSnapshot
 from odradek.sql.engines.columnar.table_writer import TableWriter
+from odradek.sql.engines.views.event_time.lateness import late_check
 from odradek.sql.errors import FormatError
 from odradek.sql.language.catalog import model
 from odradek.sql.language.formats.codecs import Formats
@@ -192,15 +193,19 @@ class DeclaredSource:
             omissions.report(record, what, error.message, sqlstate=error.sqlstate)
 
     def skipped_records(self, bounds: Bounds) -> Iterator[list[SkippedRecord]]:
-        """Yield the records that a query of all columns cannot read. Call this only if `can_skip` is set."""
+        """Yield the records that a query of all columns cannot read, and the late ones. Call this only if `can_skip` is set."""
+        if self._source.watermark is not None:
+            # Whether a record is late depends on the earlier ones.
+            bounds = Bounds(bounds.has_partition)
         ranges = self._topics.ranges(self._source.topic, bounds)
-        check, omissions = self._record_check(), self._omissions(bounds)
+        check, omissions, late_reason = self._record_check(), self._omissions(bounds), late_check(self._source)
         assert omissions is not None
         for records in self._topics.records(ranges, bounds.timestamps):
             found = []
             for record in records:
                 try:
-                    check(record)
+                    if (reason := late_reason(record, check(record))) is not None:
+                        found.append(SkippedRecord(record, reason, is_accepted=True, cause="late"))
                 except FormatError as error:
                     found.append(SkippedRecord(record, error.message, omissions.is_accepted(record)))
             yield found

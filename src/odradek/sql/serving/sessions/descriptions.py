@@ -15,7 +15,8 @@ from odradek.sql.errors import NotFound, SqlError, nearest
 from odradek.sql.json_values import field_json, type_json
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.catalog.plan import QueryPlan
-from odradek.sql.language.syntax.formatting import format_statement
+from odradek.sql.language.syntax.formatting import format_statement, format_watermark
+from odradek.sql.language.syntax.sql_names import sql_name
 from odradek.sql.language.syntax.statements import CreateAsSelect, CreateView, Describe, Explain, InsertSelect, QueryStatement, Show
 from odradek.sql.runtime.circuits.explanation import explain_in_circuit
 from odradek.sql.runtime.circuits.membership import circuit_of
@@ -225,6 +226,7 @@ class Descriptions:
             "writeQueries": list(map(self._listed, writers)),
             "fields": list(map(field_json, source.visible_columns)),
             "timestamp": source.timestamp.column if source.timestamp else "",
+            **({"watermark": format_watermark(source.watermark.clause, sql_name)} if source.watermark else {}),
             "statistics": "",
             "errorStats": f"failed-messages: {failures}" if is_extended and failures else "",
             "extended": is_extended,

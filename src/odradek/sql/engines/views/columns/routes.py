@@ -52,7 +52,8 @@ class ColumnRoute:
         step = route.step
         self._states = ColumnStates(step) if isinstance(step, AggregateStep) and has_column_states(step) else None
         self._combines = isinstance(step, AggregateStep) or (isinstance(step, TopStep) and step.stores_only_top)
-        commit_group = node.environment.commit_group
+        # A reader's watermark must follow its own items, so another task cannot send them.
+        commit_group = None if view.plan.has_watermarks else node.environment.commit_group
         self._pool = None if commit_group is None else (commit_group, step, route.side)
         self._counts, self._topics = node.context.offset_metadata, view.plan.topics
         self._held: list[ColumnBatch] = []

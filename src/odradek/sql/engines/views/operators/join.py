@@ -39,6 +39,9 @@ class _Side:
         self.order = order_encoder([SortKey(rows.columns[rows.key_width])], rows.columns) if has_inequality else None
         self.matches_greater = has_inequality and step.comparisons[-1][0] == "<>"[index]
 
+    def entry_of(self, row: Row) -> bytes:
+        return self.entries.prefix + pack(self.key_of(row)) + (b"" if self.order is None else self.order(row)) + pack(row)
+
 
 @final
 class Join(Operator):
@@ -49,7 +52,7 @@ class Join(Operator):
 
     def __init__(self, step: JoinStep, resources: Resources) -> None:
         super().__init__(step)
-        self._sides = _Side(step, 0, resources), _Side(step, 1, resources)
+        self.sides = _Side(step, 0, resources), _Side(step, 1, resources)
         self._problems = resources.problems
         self._pacer = resources.pacer
         self._matches_nan = semantics_of(resources.functions).orders_nan
@@ -60,7 +63,7 @@ class Join(Operator):
         self._test = compile_predicate(all_of(step.conditions), scope, self._problems.on_error, "ON") if step.conditions else None
 
     def accept(self, side: int, items: list[Change]) -> None:
-        own = self._sides[side]
+        own = self.sides[side]
         by_key: defaultdict[bytes, list[Any]] = defaultdict(list)
         for row, weight in own.consolidate(items):
             for index, rejects_null in self._compared:
@@ -86,7 +89,7 @@ class Join(Operator):
 
     def work(self, job: Any) -> int:
         side, cursor, groups = job
-        own, other = self._sides[side], self._sides[1 - side]
+        own, other = self.sides[side], self.sides[1 - side]
         prefix = other.entries.prefix
         if len(groups) >= _CHANGES_PER_JOB // 2 and not other.entries.synced().scan(prefix, prefix + END, 1):
             # The first table of a backfill has nothing to match.
@@ -121,7 +124,7 @@ class Join(Operator):
         return (min(bounds), prefix + END) if own.matches_greater else (prefix, max(bounds) + END)
 
     def _match(self, side: int, groups: dict[bytes, list[Any]], page: list[tuple[bytes, bytes]]) -> int:
-        own, other, test, output = self._sides[side], self._sides[1 - side], self._test, self.output
+        own, other, test, output = self.sides[side], self.sides[1 - side], self._test, self.output
         start, cost = len(other.entries.prefix), 0
         for entry, value in self._pacer.paced(page):
             other_weight, matches, key_length, row_length = unpack(value)
@@ -146,7 +149,7 @@ class Join(Operator):
         return cost // _BYTES_PER_COST
 
     def _store(self, side: int, groups: dict[bytes, list[Any]]) -> None:
-        own = self._sides[side]
+        own = self.sides[side]
         prefix, writes, order = own.entries.prefix, own.entries.writes, own.order
         entries = {
             prefix + key + (change[0] if order is None else order(own.decode(change[0])) + change[0]): (len(key), change)
@@ -164,4 +167,4 @@ class Join(Operator):
         if self._is_mark:
             self.output.append(((*row, has_match), weight))
         elif not has_match:
-            self.output.append((self._sides[0].nulls + row if side else row + self._sides[1].nulls, weight))
+            self.output.append((self.sides[0].nulls + row if side else row + self.sides[1].nulls, weight))

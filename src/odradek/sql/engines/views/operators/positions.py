@@ -17,6 +17,7 @@ class Positions:
     def __init__(self, step: WindowStep | TileStep, prefix: bytes, problems: RowProblems) -> None:
         rows = step.inputs[0]
         self._prefix = prefix
+        self._has_time_first = any(closing and closing.kind == "groups" for closing in step.closings)
         self._problems = problems
         self._consolidate = consolidator(rows.types)
         self._key_of = key_getter(rows.keys)
@@ -34,6 +35,9 @@ class Positions:
                 yield self.partition_of(row), with_tail(self._order(row), data), weight
 
     def partition_of(self, row: Row) -> bytes:
-        """Partitions need no order, so a hash replaces a long key."""
-        key = pack(self._key_of(row))
-        return self._prefix + (key if len(key) <= ROW_BYTES else pack(blake2b(key, digest_size=16).digest()))
+        """Partitions need no order, so a hash replaces a long key. A time by which they close stays first."""
+        key = pack(columns := self._key_of(row))
+        if len(key) <= ROW_BYTES:
+            return self._prefix + key
+        digest = blake2b(key, digest_size=16).digest()
+        return self._prefix + pack((columns[0], *[digest] * (len(columns) - 1)) if self._has_time_first else digest)

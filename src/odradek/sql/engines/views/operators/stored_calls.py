@@ -49,9 +49,12 @@ class StoredCalls(Operator):
     def accept(self, side: int, items: list[Change]) -> None:
         self.jobs.extend([(pack(row), weight) for row, weight in self._consolidate(items)])
 
+    def entry_of(self, packed_row: bytes) -> bytes:
+        return self._entries.prefix + pack(blake2b(packed_row, digest_size=16).digest())
+
     def work(self, job: Any) -> int:
         data, weight = job
-        row, key = self._decode(data), self._entries.prefix + pack(blake2b(data, digest_size=16).digest())
+        row, key = self._decode(data), self.entry_of(data)
         if (stored := self._entries.get(key)) is None:
             self._failures = []
             total, results, failures = 0, list(map(pack, self._evaluate(row))), self._failures

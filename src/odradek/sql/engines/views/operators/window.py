@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, final
 
 from odradek.sql.engines.upgrades import window_sqlstate
-from odradek.sql.engines.views.encoding import END, Change, pack, row_decoder, unpack
+from odradek.sql.engines.views.encoding import END, Change, order_encoder, pack, row_decoder, unpack
 from odradek.sql.engines.views.operators.base import PAGE_ROWS, Operator, Resources, cost_of
 from odradek.sql.engines.views.operators.frames import COPY_BYTES, Segment, row_of
 from odradek.sql.engines.views.operators.positions import Positions
@@ -70,6 +70,7 @@ class Window(Operator):
         self._decode = row_decoder(rows.types)
         self._decode_results = row_decoder(one.type for one in step.columns[len(rows.columns) :])
         self._positions = Positions(step, self._entries.prefix, resources.problems)
+        self.partition_of = self._positions.partition_of
         self._functions = [implementation(one)(one, step, resources.functions) for one in step.calls]
         self._running = [one for one in self._functions if isinstance(one, Running)]
         self._scan, self._last_partition = self._entries.synced().scan, b""
@@ -111,6 +112,33 @@ class Window(Operator):
         if start + PAGE_ROWS < end:
             self.jobs.appendleft(("copies", position, start + PAGE_ROWS, end))
         return len(keys)
+
+    def trim(self, partition: bytes, bound: int, forgotten_before: int | None) -> tuple[int, bool]:
+        """Delete first rows that no change from the time `bound` on makes a sweep read. If the last row before that time precedes
+        `forgotten_before`, that is all of them. Return the number of rows read, and whether no more can be deleted.
+        """
+        order, columns, entries = self._step.order, self._step.inputs[0].columns, self._entries
+        end, limit = partition + order_encoder(order[:1], [order[0].variable])((bound,)), PAGE_ROWS
+        while True:
+            keys = [key for key, _ in entries.synced().scan(partition, end, limit)]
+            segment, is_whole = Segment(keys, self._decode, order, columns), len(keys) < limit
+            if not keys:
+                return 0, True
+            last_time = self._decode(row_of(keys[-1]))[columns.index(order[0].variable)]
+            if is_whole and forgotten_before is not None and last_time < forgotten_before:
+                count = len(keys)
+            else:
+                reach = reach_of(self._functions, segment)
+                first_affected = bisect_left(range(len(keys)), len(keys), key=lambda index: reach(index)[1])
+                # The row before a reach has the carries.
+                count = max(reach(first_affected)[0] - 1, 0)
+            if count or is_whole or limit > 4 * self._limit:
+                break
+            limit *= 2
+        entries.writes.update(dict.fromkeys(keys[:count]))
+        counted = self._weights.get_many({self._weights.prefix + key[:-COPY_BYTES] for key in keys[:count]})
+        self._weights.writes.update(dict.fromkeys(counted))
+        return len(keys), is_whole or not count
 
     def settle(self) -> None:
         self.jobs.append(("sweep", b"", b"", 0))

@@ -1,0 +1,48 @@
+"""The watermark of a stream, in CREATE STREAM and in ALTER STREAM."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final
+
+from odradek.sql.engines.streaming.environment import HAS_WATERMARK, Facts
+from odradek.sql.errors import SqlError, nearest
+from odradek.sql.language.catalog.model import ROWTIME, Source, Watermark
+from odradek.sql.language.functions.standard import intervals
+from odradek.sql.language.syntax.watermarks import EXAMPLE, WatermarkClause, duration_text
+from odradek.sql.language.types.sql_types import BIGINT, TIMESTAMP, TIMESTAMP_TZ, TIMESTAMP_US
+
+LATENESS_MS_MAX: Final = 3_650 * 86_400_000
+
+
+def with_watermark(source: Source, clause: WatermarkClause | None, facts: Facts) -> Source:
+    """None drops the watermark. Raises SqlError."""
+    facts.recorded[HAS_WATERMARK] = True
+    if clause is None:
+        return replace(source, watermark=None)
+    _check(source, clause.column)
+    return replace(source, watermark=Watermark(clause.column, _lateness_ms(clause.interval or "0")))
+
+
+def _lateness_ms(interval: str) -> int:
+    with suppress(ValueError):
+        months, _, _ = intervals.parts(interval)
+        lateness_ms = -(-intervals.span(interval) // 1_000)
+        if not months and 0 <= lateness_ms <= LATENESS_MS_MAX:
+            return lateness_ms
+    message = f"The lateness of a watermark must be an interval from 0 to {duration_text(LATENESS_MS_MAX)}, without months."
+    raise SqlError(message, hint=f"Write {EXAMPLE}.")
+
+
+def _check(source: Source, name: str) -> None:
+    if source.kind != "STREAM":
+        hint = "Declare a stream over the same topic, in which each record is a new row."
+        raise SqlError("A table cannot have a watermark, because a record can change a row of any age.", hint=hint)
+    column = ROWTIME if name == ROWTIME.name else source.schema.column(name)
+    if column is None:
+        names = [known.name for known in source.schema.columns]
+        raise SqlError(f"The watermark names the column {name}, which {source.name} does not have.", hint=nearest(name, names))
+    if column.type not in (TIMESTAMP, TIMESTAMP_US, TIMESTAMP_TZ, BIGINT):
+        hint = "For a time in text, set TIMESTAMP and TIMESTAMP_FORMAT, and declare the watermark for ROWTIME."
+        raise SqlError(f"A watermark needs a timestamp, or a BIGINT of epoch milliseconds, but {name} is {column.type}.", hint=hint)
