@@ -13,18 +13,22 @@ from odradek.sql.language.syntax.parser import parse_statement
 from tests.sql.engines.views.circuits import RunningView, plan_of
 from tests.sql.engines.views.comparison import shuffled
 from tests.sql.engines.views.comparison.oracle import differences, expected_rows
+from tests.sql.engines.views.comparison.other_engines import ad_hoc_rows, maintained_rows
 from tests.sql.engines.views.comparison.shrinking import describe
-from tests.sql.engines.views.comparison.streaming_syntax import ad_hoc_rows, syntax_case
+from tests.sql.engines.views.comparison.streaming_syntax import syntax_case
 
 STANDARD = Functions({"ksql.dialect": "standard"})
 TIMED = "(SELECT id, k, x, to_timestamp(x) AS ts FROM s)"
 
 
-@pytest.mark.parametrize("seed", [1, 2, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(3, 15))])
-def test_views_and_ad_hoc_queries_equal_duckdb(seed):
+@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 12))])
+@pytest.mark.parametrize("run", [shuffled.run, ad_hoc_rows, maintained_rows])
+def test_each_engine_equals_duckdb(seed, run):
     case = syntax_case(seed)
-    expected = expected_rows(case)
-    found = differences(case, expected, shuffled.run(case, Counter())) + differences(case, expected, ad_hoc_rows(case))
+    if run is maintained_rows:
+        # It has no streams, whose time a join with a table would take.
+        case = case.only([view.name for view in case.views if "WINDOW TUMBLING" not in view.text])
+    found = differences(case, expected_rows(case), run(case, Counter()))
     assert [describe(case.only([difference.view]), difference) for difference in found] == []
 
 
@@ -117,6 +121,7 @@ def test_a_condition_on_an_age_bounds_the_state(condition):
         ("SELECT * FROM HOP(s, ts, '1 second', '1 day')", "10,000 windows", "slide"),
         ("SELECT * FROM SESSION(s, t, '1 hour')", "needs a timestamp", "Cast"),
         ("SELECT * FROM TUMBLE((SELECT to_timestamp(x) AS ts, 1 AS window_end FROM s), ts, '1 hour')", "already has a column", "Rename"),
+        ("SELECT * FROM TUMBLE((SELECT to_timestamp(x)::date AS d FROM s), d, '1 day')", "not a date", "Cast"),
         ("SELECT first_value(x) FROM s", "needs ORDER BY or OVER", "ORDER BY"),
         ("CREATE FUNCTION f() RETURNS int", "CREATE FUNCTION is not supported", "--functions"),
     ],

@@ -239,12 +239,14 @@ class AggregateStep(Step):
         return (_listed(self.columns[len(keys) :]) or "distinct rows") + f" by {_listed(keys)}" * bool(keys)
 
     def state(self) -> str:
-        has_values = any(map(self.stores_values, self.calls))
+        has_values = any(self.stores_values(call) and not call.keeps_only_state(self.inputs[0].is_append_only) for call in self.calls)
         if not has_values and not self.inputs[0].keys:
             return "one entry"
         growth = "bounded by the retention" if self.retention else self._growth("value" if has_values else "group")
         if self.collections:
             growth += f" | a change recomputes its group; limit: {self.collections[0].constant:,} values"
+        elif has_values and any(call.function == "USER" for call in self.calls):
+            growth += f" | with ORDER BY or without undo, a change recomputes its group; limit: {COLLECTED_VALUES_MAX:,} values"
         return f"one entry per group{' and per distinct value' * has_values}; {growth}"
 
 

@@ -69,6 +69,10 @@ class Call(NamedTuple):
     def is_fold(self) -> bool:
         return self.function in ("FOLD", "USER")
 
+    def keeps_only_state(self, is_append_only: bool) -> bool:
+        """Whether it is a user aggregate that never has to read its values again."""
+        return self.function == "USER" and is_append_only and not (self.distinct or self.order)
+
     @property
     def inputs(self) -> tuple[Variable, ...]:
         return tuple(dict.fromkeys((*self.arguments, *(key.variable for key in self.order))))

@@ -17,6 +17,7 @@ from odradek.sql.engines.views.relations import (
     Filter,
     Frame,
     Join,
+    Recomputed,
     Relation,
     SessionEnds,
     SortKey,
@@ -101,5 +102,5 @@ def _joined_with_ends(
     grouped: Aggregate, rows: Relation, session_columns: Sequence[Variable], calls: Mapping[Variable, Call], algebra: Algebra
 ) -> Relation:
     copies: dict[Variable, Expression] = {algebra.variable(column.name, column.type): column for column in session_columns}
-    ends = Aggregate(Compute(rows, copies), list(copies), calls)
+    ends = Aggregate(Compute(Recomputed(rows), copies), list(copies), calls)
     return Join("INNER", grouped, ends, [Comparison("IS NOT DISTINCT FROM", column, copy) for copy, column in copies.items()])

@@ -47,7 +47,7 @@ from odradek.sql.language.syntax.queries import (
 )
 from odradek.sql.language.syntax.time_windows import WINDOW_COLUMN_NAMES
 from odradek.sql.language.types.schema import Column
-from odradek.sql.language.types.sql_types import INTEGER, STRING, SqlType, has_spellings
+from odradek.sql.language.types.sql_types import DATE, INTEGER, STRING, SqlType, has_spellings
 from odradek.sql.sqlstates import (
     DUPLICATE_ALIAS,
     INVALID_COLUMN_REFERENCE,
@@ -324,9 +324,11 @@ def reads(query: Query, name: str) -> bool:
 
 
 def _check_window_columns(relation: Subquery, columns: Sequence[Column]) -> None:
-    """The name of a window's bound would otherwise mean the source's column."""
+    """A bound's name must not mean a column of the source, and a date would get the midnight of the session's time zone."""
     added = WINDOW_COLUMN_NAMES[: relation.window_column_count]
     for column in columns[: -len(added)] if added else ():
+        if column.name == relation.window_time_column and column.type == DATE:
+            raise SqlError("A window needs a timestamp, not a date.", relation.position, "Cast the column in a subquery, or group by it.")
         if column.name.upper() in added:
             message = f"The source of this window already has a column named {column.standard_name}."
             raise SqlError(message, relation.position, "Rename it in a subquery.", sqlstate=DUPLICATE_ALIAS)

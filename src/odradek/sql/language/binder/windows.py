@@ -109,8 +109,8 @@ def _check_session(call: AnalyticCall, time_type: SqlType | None) -> None:
     match call:
         case AnalyticCall(
             arguments=(time,),
-            over=Over(order_by=(OrderItem(key, False, False),), bounds=(FrameBound("PRECEDING", Interval()), FrameBound("CURRENT ROW"))),
-        ) if time == key:
+            over=Over(order_by=(OrderItem(key, False, False),), bounds=(FrameBound("PRECEDING", Interval()), end), exclusion=None),
+        ) if time == key and end.side == "CURRENT ROW":
             if time_type not in (TIMESTAMP, TIMESTAMP_US, TIMESTAMP_TZ):
                 raise SqlError(f"SESSION needs a timestamp, not {time_type}.", time.position, "Cast the column in a subquery.")
         case _:

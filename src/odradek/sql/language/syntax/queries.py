@@ -141,7 +141,8 @@ class Subquery(Node):
     labels: tuple[str, ...] = field(default=(), compare=False, kw_only=True)
     # Whether it stands for a function with one column, whose alias then means that column instead of a row.
     is_scalar_function: bool = field(default=False, compare=False, kw_only=True)
-    # If it stands for TUMBLE, HOP or SESSION, how many of its last columns that function has added.
+    # If it stands for TUMBLE, HOP or SESSION: its time column, and how many of its last columns that function has added.
+    window_time_column: str | None = field(default=None, compare=False, kw_only=True)
     window_column_count: int = field(default=0, compare=False, kw_only=True)
 
 

@@ -49,8 +49,13 @@ _START: Final = ColumnRef("WINDOW_START", label="window_start")
 class _Arguments(NamedTuple):
     source: SourceRef | Subquery
     keys: tuple[Expression, ...]
-    time: Expression
+    column: ColumnRef
     lengths_ms: list[int]
+
+    @property
+    def time(self) -> Expression:
+        column = self.column
+        return FunctionCall("FROM_UNIXTIME", (column,), position=column.position) if column.name == "ROWTIME" else column
 
 
 def at_time_window(cursor: Cursor) -> bool:
@@ -85,7 +90,7 @@ def parse_time_window(cursor: Cursor, parse_source: Callable[[], SourceRef | Sub
             raise SqlError(f"{name} has the wrong number of arguments.", position, f"Write {_USAGES[name]}.")
     source = arguments.source
     alias = source.alias or (source.name if isinstance(source, SourceRef) else None)
-    return Subquery(select, alias, window_column_count=2 + has_window_time, position=position)
+    return Subquery(select, alias, window_time_column=arguments.column.name, window_column_count=2 + has_window_time, position=position)
 
 
 def _arguments(cursor: Cursor, name: str, parse_source: Callable[[], SourceRef | Subquery]) -> _Arguments:
@@ -104,8 +109,7 @@ def _arguments(cursor: Cursor, name: str, parse_source: Callable[[], SourceRef |
         lengths_ms.append(_length_ms(cursor, name))
     if not cursor.accept(")"):
         raise cursor.unexpected(f"Write {_USAGES[name]}. To compute the time, make the source a subquery.")
-    time = FunctionCall("FROM_UNIXTIME", (column,), position=column.position) if column.name == "ROWTIME" else column
-    return _Arguments(source, keys, time, lengths_ms)
+    return _Arguments(source, keys, column, lengths_ms)
 
 
 def _column(cursor: Cursor) -> ColumnRef:

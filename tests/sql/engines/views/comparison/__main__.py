@@ -17,14 +17,15 @@ from odradek.sql.engines.views import reader
 from tests.sql.engines.views.comparison import processes, replaced, shared, shuffled, simulated
 from tests.sql.engines.views.comparison.large import large_case
 from tests.sql.engines.views.comparison.oracle import differences, expected_rows
+from tests.sql.engines.views.comparison.other_engines import ad_hoc_rows
 from tests.sql.engines.views.comparison.planning import without_documented_rejections
 from tests.sql.engines.views.comparison.queries import generate
 from tests.sql.engines.views.comparison.shrinking import describe, shrink
-from tests.sql.engines.views.comparison.streaming_syntax import ad_hoc_rows, syntax_case
+from tests.sql.engines.views.comparison.streaming_syntax import syntax_case
 from tests.sql.engines.views.comparison.tpch import tpch_case
 
 MODES = {"shuffled": shuffled.run, "simulated": simulated.run, "shared": shared.run, "processes": processes.run, "replaced": replaced.run}
-MODES["adhoc"] = lambda case, counts: ad_hoc_rows(case)
+MODES["adhoc"] = ad_hoc_rows
 CASES = {"generated": lambda seed: generate(seed)[0], "tpch": tpch_case, "large": large_case, "syntax": syntax_case}
 
 

@@ -46,6 +46,10 @@ class Planned:
             except Exception as error:
                 self.rejected[view.name] = error
 
+    @property
+    def catalog(self):
+        return self._catalog
+
     def _execute(self, text):
         command = plan_command(
             parse_statement(text, dialect=Dialect.of(self._case.settings)), text, self._catalog, self._environment, len(self.plans)

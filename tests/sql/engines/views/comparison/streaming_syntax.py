@@ -7,24 +7,12 @@ import random
 from datetime import datetime, timedelta
 from decimal import Decimal
 
-from odradek.sql.engines.adhoc.execution import Execution
-from odradek.sql.engines.adhoc.program import Program
-from odradek.sql.engines.adhoc.queries import translate_query
-from odradek.sql.engines.adhoc.run import Run
-from odradek.sql.engines.adhoc.sources import Scan
-from odradek.sql.engines.duck.storage import rows_of
-from odradek.sql.language.dialect import Dialect
 from odradek.sql.language.functions.registry import Functions
 from odradek.sql.language.functions.user_functions import aggregate_function, scalar_function, table_function
-from odradek.sql.language.rows.source_rows import record_reader, source_columns
-from odradek.sql.language.syntax.parameters import with_fixed_clock
-from odradek.sql.language.syntax.parser import parse_statement
-from odradek.streams.testing.driver import TopicRecord
 from tests.sql.engines.views.comparison.cases import Case, Source, View
 from tests.sql.engines.views.comparison.clocks import END, END_MS
 from tests.sql.engines.views.comparison.expressions import either
 from tests.sql.engines.views.comparison.histories import interleaved, placed
-from tests.sql.engines.views.comparison.planning import Planned
 
 ZONES = ("UTC", "Europe/Berlin", "Europe/London", "Asia/Kathmandu")
 # Berlin's and London's clocks went back 30 minutes before `END`.
@@ -109,38 +97,6 @@ def _rows(rng, source):
     if source.kind == "TABLE":
         return [((rng.randrange(12),), None if rng.random() < 0.2 else values()) for _ in range(rng.randint(15, 40))]
     return [((), row) for row in rng.choices([(number, *values()) for number in range(20)], k=rng.randint(8, 20))]
-
-
-def ad_hoc_rows(case):
-    """Like a mode of the comparison, for the ad hoc engine."""
-    planned, functions = Planned(case._replace(views=[])), case.functions.with_settings(case.settings)
-    results = {}
-    for view in case.views:
-        try:
-            statement = parse_statement(view.statement, dialect=Dialect.of(case.settings))
-            program = Program(functions, Run())
-            query = with_fixed_clock(statement.query, END_MS * 1_000)
-            translated = translate_query(query, lambda name: _Table(case, planned, name.name), program)
-            types = [column.type for column in translated.columns]
-            results[view.name] = [row for part in Execution(translated, program, 0).tables() for row in rows_of(part, types)]
-        except Exception as error:
-            results[view.name] = error
-    return results
-
-
-class _Table:
-    hidden = frozenset(["ROWTIME", "ROWPARTITION", "ROWOFFSET"])
-    is_declared = True
-
-    def __init__(self, case, planned, name):
-        definition, source = planned._catalog.source(name), case.sources[name.lower()]
-        self.columns, self.is_table = source_columns(definition), source.kind == "TABLE"
-        read = record_reader(definition, planned._environment.formats)
-        changes = [change for change in case.final_changes() if change.source == source.name]
-        self._rows = [read(TopicRecord(source.name, 0, 0, change.time_ms, *source.encode(change), ())) for change in changes]
-
-    def scan(self, used, bounds):
-        return Scan("scan", lambda: iter([[tuple(row[index] for index in used) for row in self._rows]]))
 
 
 def _ms(time):

@@ -46,7 +46,7 @@ class UserAggregate(OrderedValues):
         assert isinstance(empty, Literal)
         assert isinstance(empty.value, bytes)
         self._empty_result = empty.value
-        self._stores_values = not rows.is_append_only or call.distinct or bool(call.order)
+        self._stores_values = not call.keeps_only_state(rows.is_append_only)
         # Each change of such a group can fold all its values.
         self._is_limited = bool(call.order) or (accumulator.undo is None and not rows.is_append_only)
 
