@@ -1,7 +1,9 @@
 """Runs `odradek` servers and a browser for the console's tests, which act as a user does."""
 
+import html
 import os
 import re
+import secrets
 import select
 import shlex
 import shutil
@@ -131,11 +133,26 @@ class Session:
     """An HTTP client with a session and its CSRF token, for requests that the pages do not offer."""
 
     def __init__(self, base_url):
-        self.client = httpx.Client(base_url=base_url, timeout=WAIT_S, trust_env=False)
+        self.client = httpx.Client(base_url=base_url, timeout=WAIT_S, trust_env=False, headers={"x-refresh": "1"})
         self.reload()
 
     def reload(self):
         self.token = re.search(r'"csrf-token" content="(\w+)"', self.client.get("missing").text)[1]
 
     def post(self, path, fields=(), **headers):
-        return self.client.post(path, json=list(dict(fields).items()), headers={"x-csrf-token": self.token, **headers})
+        headers = {"x-csrf-token": self.token, "x-submission": secrets.token_hex(8), **headers}
+        return self.client.post(path, json=list(dict(fields).items()), headers=headers)
+
+    def agree(self, path, fields=()):
+        """Submit a form, and agree to the effect that it shows."""
+        effect = self.post(path, fields)
+        assert effect.status_code == 428, effect.text
+        return self.post(path, dict(fields) | agreement(effect))
+
+
+def agreement(effect):
+    """The fields that a browser adds when the user agrees to the effect in this response."""
+    fields = dict(re.findall(r'name="(\w+)" value="([^"]*)"', effect.text))
+    if name := re.search(r"<code>(.*)</code> to confirm", effect.text):
+        fields["confirm"] = name[1]
+    return {name: html.unescape(value) for name, value in fields.items()}

@@ -1,4 +1,4 @@
-"""The ASGI application. After `web.host`, a request passes these steps: session, CSRF token, sign-in, read-only mode and confirmation.
+"""The ASGI application. After `web.host`, a request passes: session, CSRF token, sign-in, read-only mode, effect and confirmation.
 
 Forms are posted as JSON by static/console.js. The response is JSON with the next URL, or an HTML fragment to show in the form.
 """
@@ -10,7 +10,9 @@ import logging
 import re
 import zlib
 from collections import Counter
+from contextlib import nullcontext
 from functools import partial
+from http import HTTPStatus
 from pathlib import Path
 from typing import Final, final
 from urllib.parse import quote
@@ -27,13 +29,15 @@ from odradek.base.errors import OdradekError
 from odradek.client import BrokerError, ClientError
 from odradek.config.redaction import redacted_text
 from odradek.console.errors import Failure, failure_of
+from odradek.console.http.effects import Effect, fingerprint
 from odradek.console.http.fields import Fields
 from odradek.console.http.guards import RESPONSE_HEADERS
-from odradek.console.http.page import Action, Endpoint, Page, cluster_url
+from odradek.console.http.page import Action, Change, Endpoint, Page, cluster_url
 from odradek.console.http.prefix import PREFIX_KEY, without_prefix
 from odradek.console.http.sessions import Sessions
 from odradek.console.http.sign_in import SignIn, sign_in_page
 from odradek.console.http.streaming import Stream
+from odradek.console.http.submissions import Submissions
 from odradek.console.navigation import AREAS, Area
 from odradek.console.settings import OIDC_CALLBACK, ConsoleSettings
 from odradek.security.client_identity import ANONYMOUS
@@ -58,6 +62,7 @@ class Console:
         self._sessions = sessions
         self._clusters = {cluster.name: cluster for cluster in settings.clusters}
         self._audit = audit
+        self._submissions = Submissions()
         # By cluster and principal.
         self._streams: Counter[tuple[str, str]] = Counter()
         sign_in = SignIn(sessions)
@@ -131,6 +136,7 @@ class Console:
             "csrf_token": self._sessions.csrf_token(request.state.session_id),
         }
         page = Page(request, cluster or self._settings.clusters[0], frame)
+        page.route = endpoint.path
         try:
             if endpoint.safe_query is not None:
                 page.safe_query = endpoint.safe_query(page.query)
@@ -196,9 +202,31 @@ class Console:
         if page.form.is_draft:
             return JSONResponse({"command": action(page).command})
         page.check_writable()
-        change = action(page)
-        if change.confirm is not None and page.form.exact("confirm") != change.confirm:
-            raise Failure("The name does not match", f"Type {change.confirm} to confirm.")
+        change = page.change = action(page)
+        session_id, submission_id = page.request.state.session_id, page.request.headers.get("x-submission", "")
+        # Two edits of one resource take turns, so that the second one notices the first.
+        is_edit = bool(page.form.text("version"))
+        async with self._submissions.lock((page.cluster.name, *change.audit)) if is_edit else nullcontext():
+            return await self._submissions.once(session_id, submission_id, partial(self._submit, page, change))
+
+    async def _submit(self, page: Page, change: Change) -> Response:
+        effect = await _planned(page, change)
+        confirm = change.confirm
+        if effect is not None:
+            reviewed = fingerprint([page.cluster.name, change.audit, change.command, effect.basis])
+            if page.form.text("reviewed") != reviewed:
+                is_outdated = "reviewed" in page.form
+                status = HTTPStatus.CONFLICT if is_outdated else HTTPStatus.PRECONDITION_REQUIRED
+                return page.render("parts/effect.html", status=status, effect=effect, reviewed=reviewed, is_outdated=is_outdated)
+            confirm = effect.confirm or confirm
+        if page.form.flag("review"):
+            raise Failure("This change has no effect to review")
+        # A page does not show the spaces around a name.
+        if confirm is not None and ("confirm" not in page.form or page.form.text("confirm") != confirm.strip()):
+            raise Failure("The name does not match", f"Type {confirm} to confirm.")
+        return await self._run(page, change)
+
+    async def _run(self, page: Page, change: Change) -> Response:
         is_allowed = True
         try:
             message = await change.run()
@@ -215,6 +243,17 @@ class Console:
         # The browser stores both until the next page shows them. A redacted command would not repeat the change, so it is omitted.
         command = change.command if redacted_text(change.command) == change.command else ""
         return JSONResponse({"message": redacted_text(message), "command": command, "location": change.next_url})
+
+
+async def _planned(page: Page, change: Change) -> Effect | None:
+    if change.plan is None:
+        return None
+    try:
+        return await change.plan()
+    except OdradekError as error:
+        if failure_of(error).status == HTTPStatus.FORBIDDEN:
+            page.caller.audit(*change.audit, allowed=False)
+        raise
 
 
 async def _not_found(page: Page) -> Response:

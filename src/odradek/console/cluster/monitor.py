@@ -63,6 +63,11 @@ class Monitor:
         return min(max(INTERVAL_S_MIN, INTERVAL_PER_COST * self._cost_s), INTERVAL_S_MAX)
 
     @property
+    def age_s(self) -> float:
+        """The age of the latest sample."""
+        return time.monotonic() - self._taken_s
+
+    @property
     def broker_addresses(self) -> list[Address]:
         """The brokers of the latest sample."""
         return [one.address for one in self._latest.cluster.brokers.values()] if isinstance(self._latest, Sample) else []

@@ -38,12 +38,18 @@ class Fields:
         return self.exact(name).strip() or default
 
     def required(self, name: str) -> str:
-        """The field with its whitespace, which can be part of a name."""
+        """The field with its whitespace, which can be part of an existing name."""
         if value := self.exact(name):
             return value
         if self.is_draft:
             return name.upper()
         raise Failure(f"The {_label(name)} is required")
+
+    def name(self, field: str) -> str:
+        """A required name that the user has typed. Spaces around it would create a twin that looks the same, so they are dropped."""
+        if value := self.required(field).strip():
+            return value
+        raise Failure(f"The {_label(field)} is required")
 
     def flag(self, name: str) -> bool:
         return self.text(name) not in ("", "0", "false")

@@ -1,14 +1,17 @@
 """What a route handler receives and returns.
 
 A `Page` is one request by one user for one cluster. A handler that changes something only returns a `Change`; the application then checks
-read-only mode and the confirmation, and runs it. The same `Change` gives the equivalent command line while the user fills in the form.
+read-only mode, shows its effect, checks the confirmation, and runs it once. The same `Change` gives the equivalent command line while the
+user fills in the form.
 """
 
 from __future__ import annotations
 
+import asyncio
 import shlex
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from http import HTTPStatus
 from typing import Any, Final, Literal, TypeVar, final
 from urllib.parse import quote, urlencode
 
@@ -16,9 +19,11 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from odradek.base.errors import OdradekError
-from odradek.client import AdminClient
+from odradek.client import AdminClient, BrokerError
 from odradek.console.cluster.access import Access
 from odradek.console.errors import Failure, failure_of
+from odradek.console.http.denials import Audited, NeededAcl, acl_of_change, acl_of_page
+from odradek.console.http.effects import Effect
 from odradek.console.http.fields import Fields
 from odradek.console.http.prefix import PREFIX_KEY
 from odradek.console.http.streaming import Event, Stream, encoded_events
@@ -29,6 +34,7 @@ from odradek.web.host import caller_of
 BOOTSTRAP_DEFAULT: Final = "127.0.0.1:9092"
 BODY_BYTES_MAX: Final = 2 << 20
 ROWS_PER_PAGE: Final = 50
+PANEL_WAIT_S: Final = 1.5
 T = TypeVar("T")
 
 
@@ -39,11 +45,15 @@ class Change:
 
     A destructive change sets `confirm` to the name that the user has to type. The sessions of `revoked_user` end after the change.
     `audit` has the operation, the resource type and the name for the audit log.
+
+    `plan` is called before `run`, and raises an error if the change is impossible. If it returns an effect, the user sees that first,
+    and `run` is called only after the user has agreed to an effect with the same basis.
     """
 
     command: str
-    audit: tuple[str, str, str | None]
+    audit: Audited
     run: Callable[[], Awaitable[str]]
+    plan: Callable[[], Awaitable[Effect | None]] | None = None
     next_url: str | None = None
     confirm: str | None = None
     revoked_user: str | None = None
@@ -80,6 +90,8 @@ class Page:
         self.form = Fields(())
         self.safe_query: Mapping[str, str] | None = None
         self.signed_in: Access | None = None
+        self.route = ""
+        self.change: Change | None = None
         self._frame = frame
 
     @property
@@ -91,6 +103,20 @@ class Page:
     def admin(self) -> AdminClient:
         """The user's admin client. Its timeout is short for GET requests and long for others."""
         return self.access.admin if self.request.method == "GET" else self.access.patient_admin
+
+    @property
+    def panel_wait_s(self) -> float | None:
+        """How long the page waits for one of its panels. A refresh runs in the background, so it waits for the service's own timeout."""
+        return None if "x-refresh" in self.request.headers else PANEL_WAIT_S
+
+    async def panel(self, service: str, reading: Awaitable[T]) -> T | Failure:
+        """The data of one panel of a page that refreshes, or else a Failure for `ui.failure`."""
+        try:
+            return await asyncio.wait_for(reading, self.panel_wait_s)
+        except OdradekError as error:
+            return self.failure(error)
+        except TimeoutError:
+            return Failure(f"Waiting for {service}", status=HTTPStatus.ACCEPTED)
 
     def check_writable(self) -> None:
         """Raise Failure in read-only mode."""
@@ -129,10 +155,19 @@ class Page:
     def failure(self, error: OdradekError) -> Failure:
         """Describe an error for the user, and audit it if it is a denial."""
         failure = failure_of(error, self.command("doctor"))
+        if isinstance(error, BrokerError) and self.signed_in is not None and (needed := self._needed_acl(error.code)):
+            principal = self.access.principal
+            command = self.command("acl", "create", "--principal", principal, *needed.options())
+            failure = Failure(failure.title, needed.sentence(principal), status=failure.status, command=command)
         if failure.status == 403 and self.caller.audited is None:
             names = _query_string({name: self.query.exact(name) for name in ("id", "name", "subject", "topic")})
             self.caller.audit(self.request.method, "ROUTE", self.request.scope["path"] + names, allowed=False)
         return failure
+
+    def _needed_acl(self, code: int) -> NeededAcl | None:
+        if self.change is not None:
+            return acl_of_change(code, self.change.audit)
+        return acl_of_page(code, self.route, topic=self.request.path_params.get("topic", ""), group_id=self.query.exact("id"))
 
     def events(self, events: AsyncGenerator[Event]) -> Response:
         """Stream server-sent events."""

@@ -6,7 +6,7 @@
 //   [data-open=ID]             opens a dialog, and fills its fields from `data-values`
 //   [data-preview]             a review of a form's input, which ends when that input changes
 //   [data-stream=URL]          receives server-sent events into its `[data-slot]` elements
-//   [data-refresh=SECONDS]     reloaded from the page's URL
+//   button[data-reviews]       requests the effect of its dialog's change, also when the dialog opens
 //   [data-centered]            starts scrolled to its current link, or else its first
 //   tr[data-expand]            shows the target of its link below itself
 "use strict";
@@ -106,6 +106,15 @@ function post(url, pairs, headers = {}, signal = undefined) {
   return fetch(url, { method: "POST", headers, body: JSON.stringify(pairs), signal });
 }
 
+// The latest request of each form, and its id. The server runs an id once, so the same request keeps its id until the server rejects it.
+const submissions = new WeakMap();
+
+function submissionId(form, url, pairs) {
+  const request = JSON.stringify([url, pairs]);
+  if (submissions.get(form)?.request !== request) submissions.set(form, { request, id: crypto.getRandomValues(new Uint32Array(4)).join("-") });
+  return submissions.get(form).id;
+}
+
 async function submit(form, submitter) {
   if (form.ariaBusy) return;
   const source = { form, input: inputOf(form) };
@@ -113,28 +122,34 @@ async function submit(form, submitter) {
   // An edit can end a review while its request is running, and an error must still appear.
   const resultArea = () => (ownResult?.isConnected ? ownResult : document.getElementById("toast"));
   form.ariaBusy = "true";
+  let isLeaving = false;
   try {
     const pairs = await fieldsOf(form, submitter, false);
     if (submitter) submitter.disabled = true;
-    const response = await post(submitter?.getAttribute("formaction") ?? form.getAttribute("action"), pairs);
+    const url = submitter?.getAttribute("formaction") ?? form.getAttribute("action");
+    const response = await post(url, pairs, { "x-submission": submissionId(form, url, pairs) });
     if (response.headers.get("content-type") !== "application/json") {
+      // These can come from a proxy, while the console is still making the change.
+      if (![502, 504].includes(response.status)) submissions.delete(form);
       const result = resultArea();
       const preview = result.querySelector("[data-preview]");
       await showResponse(result, response);
-      if (preview?.contains(submitter)) result.prepend(preview);
+      if (preview?.contains(submitter) && !result.querySelector("[data-preview]")) result.prepend(preview);
       addReviews(result, source);
       result.scrollIntoView({ block: "nearest" });
+      if (!document.activeElement.matches("input, select, textarea")) result.querySelector("[data-effect] [name=confirm]")?.focus();
       return;
     }
     const done = await response.json();
     if (done.message) sessionStorage.done = JSON.stringify(done);
+    isLeaving = true;
     if (done.location) location.assign(done.location);
     else location.reload();
   } catch (error) {
     resultArea().replaceChildren(error instanceof RangeError ? notice(error.message) : unreachable());
   } finally {
-    form.ariaBusy = null;
-    if (submitter) submitter.disabled = false;
+    if (!isLeaving) form.ariaBusy = null;
+    if (!isLeaving && submitter) submitter.disabled = false;
   }
 }
 
@@ -173,6 +188,7 @@ function openDialog(button) {
   dialog.showModal();
   dialog.querySelector("input:not([type=hidden], [readonly]), select, textarea")?.focus();
   if (form) updateForm(form);
+  form?.querySelector("[data-reviews]")?.click();
 }
 
 function showDone() {
@@ -290,26 +306,6 @@ async function toggleRow(row) {
   await load(cell, link.href);
 }
 
-async function refresh(region) {
-  const isInUse = () => region.contains(document.activeElement) || !getSelection().isCollapsed || document.querySelector("dialog[open]");
-  if (!document.hidden && !isInUse()) {
-    try {
-      const page = new DOMParser().parseFromString(await (await fetch(location.href)).text(), "text/html");
-      const fresh = page.querySelector("[data-refresh]");
-      if (!fresh || fresh.dataset.kind !== region.dataset.kind) return location.reload();
-      if (!isInUse() && fresh.innerHTML !== region.innerHTML) {
-        const positions = all(".scroll", region).map((one) => one.scrollLeft);
-        region.replaceChildren(...fresh.childNodes);
-        all(".scroll", region).forEach((one, index) => (one.scrollLeft = positions[index] ?? 0));
-      }
-    } catch {
-      if (!region.querySelector("[data-stale]")) region.prepend(Object.assign(unreachable(), { title: "These figures are outdated" }));
-      region.firstElementChild.dataset.stale = "";
-    }
-  }
-  setTimeout(refresh, region.dataset.refresh * 1000, region);
-}
-
 // Wiring
 
 async function copy(button) {
@@ -364,6 +360,9 @@ document.addEventListener("selectionchange", endOutdatedReviews);
 // After Back, the browser restores fields later than DOMContentLoaded, and without input events.
 addEventListener("pageshow", () => all("form").forEach(updateForm));
 
+// A form stays disabled after its change, also in a page that Back restores from memory.
+addEventListener("pageshow", (event) => event.persisted && document.querySelector("form[aria-busy]") && location.reload());
+
 let previousKey = "";
 document.addEventListener("keydown", (event) => {
   const { key, target } = event;
@@ -392,7 +391,6 @@ document.addEventListener("DOMContentLoaded", () => {
     const [outer, inner] = [area, area.querySelector("[aria-current]") ?? area.querySelector("a")].map((one) => one.getBoundingClientRect());
     area.scrollLeft = inner.left - outer.left - (outer.width - inner.width) / 2;
   }
-  for (const region of all("[data-refresh]")) setTimeout(refresh, region.dataset.refresh * 1000, region);
   for (const panel of all("[data-stream]")) {
     if (panel.dataset.stream) stream(panel, (signal) => fetch(panel.dataset.stream, { headers: { "x-fragment": "1" }, signal }));
   }

@@ -8,6 +8,8 @@ from typing import Final
 from jinja2 import Environment, PackageLoader, StrictUndefined
 
 from odradek.base.sql_labels import sql_label
+from odradek.console.errors import Failure
+from odradek.console.http.effects import fingerprint
 from odradek.console.view import formats
 from odradek.console.view.highlighting import highlighted_json
 from odradek.health.group_names import group_label, is_internal_topic
@@ -33,12 +35,13 @@ _ENVIRONMENT.filters.update(
     setting_hint=formats.setting_hint,
     operator_label=formats.operator_label,
     json=highlighted_json,
+    fingerprint=fingerprint,
     group_label=group_label,
     sql_label=sql_label,
     sql_name=sql_name,
     sql_relation=sql_relation,
 )
-_ENVIRONMENT.tests.update(internal_topic=is_internal_topic)
+_ENVIRONMENT.tests.update(internal_topic=is_internal_topic, failure=lambda value: isinstance(value, Failure))
 
 
 def render(template: str, values: Mapping[str, object]) -> str:
