@@ -148,6 +148,24 @@ def run_table_model(connection, name, query, pre_hook=""):
     return outcome(connection, f"SELECT * FROM {name}")
 
 
+def test_a_view_of_the_last_minutes_is_replaced_unless_a_recent_record_was_deleted(kafka, connection):
+    def replace_after_deleting(offset, column):
+        with Admin(kafka.bootstrap) as admin:
+            admin.delete_records({TopicPartition("taps", 0): offset}).all()
+        connection.execute(f"CREATE OR REPLACE MATERIALIZED VIEW recent_taps AS {query.format(column)}")
+        connection.execute("REFRESH MATERIALIZED VIEW recent_taps")
+
+    query = "SELECT count(*) AS n{} FROM taps WHERE ts > now() - interval '1 hour'"
+    connection.execute("CREATE STREAM taps (ms int, ts timestamptz) WITH (KAFKA_TOPIC = 'taps', FORMAT = 'JSON', PARTITIONS = 1)")
+    connection.execute("INSERT INTO taps VALUES (1, now() - interval '8 days'), (20, now()), (30, now())")
+    connection.execute(f"CREATE MATERIALIZED VIEW recent_taps AS {query.format('')}")
+    connection.execute("REFRESH MATERIALIZED VIEW recent_taps")
+    replace_after_deleting(1, ", min(ms) AS fastest")
+    assert outcome(connection, "SELECT * FROM recent_taps") == [(2, 20)]
+    with pytest.raises(psycopg.Error, match="could lose results"):
+        replace_after_deleting(2, ", max(ms) AS slowest")
+
+
 def test_dbt_cannot_rebuild_a_table_whose_input_was_deleted(kafka, connection):
     def delete_before(offset):
         with Admin(kafka.bootstrap) as admin:

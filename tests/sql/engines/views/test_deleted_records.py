@@ -35,9 +35,10 @@ OLD_THEN_NEW = [WEEK_HOURS + 1, WEEK_HOURS, 30, 1, 0]
 class Edited:
     """A running view of one partition. Each record has an age in hours, or None for no time."""
 
-    def __init__(self, definition, ages, batch_size=None):
+    def __init__(self, definition, ages, batch_size=None, watermark=""):
         self._catalog, self.start, self.is_compacted = Catalog(), 0, False
-        self._execute("CREATE STREAM clicks (page text, ts timestamptz, due timestamptz) WITH (KAFKA_TOPIC = 'clicks', FORMAT = 'JSON')")
+        columns = f"page text, ts timestamptz, due timestamptz{watermark}"
+        self._execute(f"CREATE STREAM clicks ({columns}) WITH (KAFKA_TOPIC = 'clicks', FORMAT = 'JSON')")
         query = self._execute(f"CREATE MATERIALIZED VIEW v {definition}").start
         self._catalog = self._catalog.with_query(replace(query, settings=SETTINGS))
         self.view = RunningView("SELECT id FROM a", partitions=1)
@@ -96,6 +97,7 @@ class Edited:
         HOURLY,
         RETAINED.format("1 DAY", "date_trunc('hour', ts)", "clicks WHERE page = '/'"),
         HOPPING,
+        "AS SELECT date_trunc('hour', ts) AS bucket, count(*) AS n FROM clicks GROUP BY 1 HAVING bucket > now() - interval '2 hours'",
         WINDOW.format("1 DAY"),
     ],
 )
@@ -116,6 +118,7 @@ def test_only_the_deletion_of_a_record_in_the_result_needs_force(definition):
         (LAST_HOURS, RECENT.format("ts > now() - interval '2 hours' AND page IN (SELECT page FROM clicks)"), True),
         (LAST_HOURS, RECENT.format("due > now()"), True),
         (RECENT.format("due > now()"), RECENT.format("due > now()"), True),
+        (LAST_HOURS, RECENT.format("true") + " HAVING max(ts) > now() - interval '2 hours'", True),
         (HOURLY, RETAINED.format("3 DAYS", "date_trunc('minute', ts)", "clicks"), False),
         (HOURLY, RETAINED.format("8 DAYS", "date_trunc('hour', ts)", "clicks"), True),
         # The newest record that passes the new condition could be a deleted one.
@@ -139,6 +142,15 @@ def test_the_new_query_decides(old, new, is_needed):
 )
 def test_the_times_of_the_deleted_records_decide(definition, ages, is_needed):
     assert Edited(definition, ages).needs_force(definition, 3) == is_needed
+
+
+@pytest.mark.parametrize("definition", [HOURLY, HOPPING, f"{HOURLY} EMIT ON WINDOW CLOSE"])
+def test_a_retention_also_counts_from_a_watermark(definition):
+    edited = Edited(definition, OLD_THEN_NEW, watermark=", WATERMARK FOR ts AS ts - INTERVAL '5 minutes'")
+    assert edited.view.plan.has_watermarks
+    assert edited.needs_force(definition, 4)
+    assert edited.needs_force(definition.replace("1 DAY", "8 DAYS"), 2)
+    assert not edited.needs_force(definition, 2)
 
 
 def test_a_compacted_stream_still_needs_force():

@@ -151,7 +151,7 @@ def test_an_aggregate_of_a_stream_stores_no_values(tmp_path):
     entry_count = len(view.compacted(STATE))
     write(view, {key: {"x": key} for key in range(2, 11)}, "s")
     assert (view.rows(), len(view.compacted(STATE))) == ([(55,)], entry_count)
-    assert "stores: one entry |" in view.plan.explain()
+    assert "stores: one entry\n" in view.plan.explain()
 
 
 def test_an_aggregate_without_undo_is_limited_while_its_group_is_large(functions, monkeypatch):

@@ -13,7 +13,7 @@ from itertools import accumulate
 from typing import TYPE_CHECKING, Final, NamedTuple, final
 
 from odradek.sql.engines.views.encoding import Change
-from odradek.sql.engines.views.plan import AggregateStep, ReadStep, ViewPlan
+from odradek.sql.engines.views.plan import ReadStep, ViewPlan
 from odradek.sql.engines.views.time_limits import in_units, limits_by_path
 from odradek.sql.language.functions.registry import Functions
 from odradek.streams.records import RawRecord
@@ -46,7 +46,7 @@ class DeletedTimes(NamedTuple):
 
 def noted_columns(plan: ViewPlan, step: ReadStep, functions: Functions) -> list[int]:
     """The indexes of the step's columns that get marks."""
-    if not any(other.uses_clock or (isinstance(other, AggregateStep) and other.retention) for other in plan.steps):
+    if not any(other.uses_clock or getattr(other, "retention", None) for other in plan.steps):
         return []
     columns = dict.fromkeys(limit.column for limits in limits_by_path(plan, step, functions) for limit in limits)
     return list(map(step.columns.index, columns))[:_COLUMNS_MAX]

@@ -3,7 +3,8 @@
     SELECT page, count(*) FROM clicks WHERE ts > now() - interval '15 minutes' GROUP BY page
 
 A *limit* is such a step, if its value rises with one column of the stream. If it drops a record, it then drops all older ones too. Each
-path from the reader to a step with other state needs a limit. `relevance` answers the same question for one record that is at hand.
+path from the reader to the result needs a limit. A record affects only its own group, so a limit can also follow a step that groups by its
+value. `relevance` answers the same question for one record that is at hand.
 """
 
 from __future__ import annotations
@@ -12,13 +13,25 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from odradek.base.java.calendar import DAY_MS
 from odradek.sql.engines.views.algebra import Algebra
 from odradek.sql.engines.views.clock_bounds import slack_ms
 from odradek.sql.engines.views.operators.clock import bound_function, bound_test
-from odradek.sql.engines.views.plan import AggregateStep, ClockStep, ExplodeStep, ReadStep, Stage, Step, ViewPlan
+from odradek.sql.engines.views.plan import (
+    AggregateStep,
+    ClockStep,
+    ExplodeStep,
+    FinalStep,
+    ReadStep,
+    RetentionStep,
+    Stage,
+    Step,
+    TopStep,
+    ViewPlan,
+    WindowStep,
+)
 from odradek.sql.engines.views.relations import Variable, variables_in
 from odradek.sql.engines.views.stages import scope_of
 from odradek.sql.engines.views.stored_calls import StoredCallStep
@@ -28,6 +41,8 @@ from odradek.sql.language.functions.registry import Functions
 from odradek.sql.language.syntax.expressions import Arithmetic, Expression, FunctionCall, IsNull, rewrite, walk
 from odradek.sql.language.syntax.formatting import format_expression
 from odradek.sql.language.types.sql_types import BIGINT, DATE, INTEGER, TIMESTAMP, TIMESTAMP_TZ, TIMESTAMP_US, SqlType
+
+_Limiting: TypeAlias = ClockStep | AggregateStep | RetentionStep | FinalStep
 
 _UNITS_US: Final = {TIMESTAMP_US: 1, TIMESTAMP_TZ: 1, TIMESTAMP: 1_000, BIGINT: 1_000, INTEGER: 1_000, DATE: 1_000 * DAY_MS}
 # Columns that each use the previous one twice would otherwise double an expression at every level.
@@ -43,7 +58,7 @@ def in_units(duration_ms: int, sql_type: SqlType) -> int:
 class TimeLimit(NamedTuple):
     """`value` is what the step compares, as an expression of `column`. It never falls below its value for a time `slack` earlier."""
 
-    step: ClockStep | AggregateStep
+    step: _Limiting
     column: Variable
     value: Expression
     slack: int
@@ -84,7 +99,10 @@ class _Path:
             path = path.with_filter(expression) if target is None else path.with_value(target, expression)
         return path
 
-    def with_limit(self, step: ClockStep | AggregateStep, compared: Variable, algebra: Algebra) -> _Path:
+    def within_group(self, keys: Sequence[Variable]) -> _Path:
+        return replace(self, values={key: self.values[key] for key in keys if key in self.values}, filters=None)
+
+    def with_limit(self, step: _Limiting, compared: Variable, algebra: Algebra) -> _Path:
         value = self.values.get(compared)
         if value is None or len(variables_in(value)) != 1 or any(map(_replaces_null, walk(value))):
             return self
@@ -114,12 +132,14 @@ def _paths_from(plan: ViewPlan, producer: Step, earlier: _Path, algebra: Algebra
                 path = replace(path, filters=None)
             if isinstance(step, ClockStep) and step.is_bounded:
                 path = path.with_limit(step, step.value, algebra)
-            elif isinstance(step, AggregateStep) and step.retention is not None:
+            elif isinstance(step, AggregateStep | RetentionStep | FinalStep) and step.retention is not None:
                 path = path.with_limit(step, step.retention.time, algebra)
             elif isinstance(step, ExplodeStep):
                 path = _exploded(path, step)
             if isinstance(step, ClockStep | ExplodeStep | StoredCallStep):
                 yield from _paths_from(plan, step, path, algebra)
+            elif isinstance(step, AggregateStep | TopStep | WindowStep):
+                yield from _paths_from(plan, step, path.within_group(step.inputs[0].keys), algebra)
             else:
                 yield path.limits
 
@@ -172,6 +192,20 @@ def is_past_retention(limit: TimeLimit, time: int, running: TimeLimit, newest_wi
         return False
 
 
+def is_past_watermark(limit: TimeLimit, time: int, watermark_ms: int, functions: Functions) -> bool:
+    """Whether a retention deletes the rows of all records up to this time, once a watermark that is not in the future has closed them."""
+    step = limit.step
+    assert isinstance(step, RetentionStep | FinalStep)
+    (closing,) = step.closings
+    assert closing is not None
+    assert step.retention is not None
+    expiry = closing._replace(lag_us=max(closing.lag_us, step.retention.span_ms * 1_000))
+    try:
+        return bool(limit.evaluator(functions)(time + limit.slack) < expiry.bound(watermark_ms))
+    except EvaluationError, TypeError:
+        return False
+
+
 def drops_null_times(limit: TimeLimit) -> bool:
-    """A retention keeps the group without a time."""
+    """The retention of an aggregate keeps the group without a time."""
     return isinstance(limit.step, ClockStep) or format_expression(IsNull(limit.column, negated=True)) in (limit.filters or ())

@@ -2,15 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import final
 
 from odradek.sql.engines.streaming.environment import ViewHealth, ViewPosition
+from odradek.sql.engines.views.event_time.idleness import TimeNames
 from odradek.sql.engines.views.plan import AggregateStep, ClockStep, ReadStep, ViewPlan
 from odradek.sql.engines.views.problems import NEWEST_WINDOW
 from odradek.sql.engines.views.read_times import NO_TIME, DeletedTimes, deleted_times, noted_columns
-from odradek.sql.engines.views.time_limits import TimeLimit, drops_null_times, is_past_clock, is_past_retention, limits_by_path
+from odradek.sql.engines.views.time_limits import (
+    TimeLimit,
+    drops_null_times,
+    is_past_clock,
+    is_past_retention,
+    is_past_watermark,
+    limits_by_path,
+)
 from odradek.sql.language.catalog.catalog import PersistentQuery
 from odradek.sql.language.dialect import Dialect
 from odradek.sql.language.functions.registry import Functions
@@ -44,19 +52,31 @@ class DeletedRecords:
         indexes = noted_columns(plan.view, step, own_functions)
         times = {(step.columns[index].name, step.columns[index].type): deleted_times(step, index, partitions) for index in indexes}
 
+        watermark_ms = _watermark_ms(replacement, step, positions)
+
         def drops_all(limit: TimeLimit) -> bool:
             deleted = times.get((limit.column.name, limit.column.type))
-            return deleted is not None and self._drops(limit, deleted, running, step, health)
+            return deleted is not None and self._drops(limit, deleted, running, step, health, watermark_ms)
 
         return all(any(map(drops_all, limits)) for limits in paths)
 
-    def _drops(self, limit: TimeLimit, deleted: DeletedTimes, running: PersistentQuery, step: ReadStep, health: ViewHealth) -> bool:
+    def _drops(
+        self,
+        limit: TimeLimit,
+        deleted: DeletedTimes,
+        running: PersistentQuery,
+        step: ReadStep,
+        health: ViewHealth,
+        watermark_ms: int | None,
+    ) -> bool:
         if deleted.has_null and not drops_null_times(limit):
             return False
         if deleted.latest == NO_TIME:
             return True
         if isinstance(limit.step, ClockStep):
             return is_past_clock(limit, deleted.latest, health.time_ms, self.functions)
+        if not isinstance(limit.step, AggregateStep):
+            return watermark_ms is not None and is_past_watermark(limit, deleted.latest, min(watermark_ms, health.time_ms), self.functions)
         # In another time zone, the same conditions could select other records.
         if Dialect.of(running.settings) != self.functions.dialect:
             return False
@@ -67,6 +87,18 @@ class DeletedRecords:
             if is_comparable and is_past_retention(limit, deleted.latest, own, max(windows), health.time_ms, self.functions):
                 return True
         return False
+
+
+def _watermark_ms(replacement: ViewPlan, step: ReadStep, positions: Sequence[ViewPosition]) -> int | None:
+    """The watermark that the replacement will reach, if the running view's `step` reads its only stream with one."""
+    timed = [read.source for read in read_steps(replacement) if read.time is not None]
+    if step.time is None or [source.topic for source in timed] != [step.source.topic]:
+        return None
+    watermark, names = timed[0].definition.watermark, TimeNames.of(step)
+    if watermark is None or watermark != step.source.definition.watermark:
+        return None
+    newest_ms = [max(position.values.get(name, NO_TIME) for name in (names.newest, names.adopted)) for position in positions]
+    return min(newest_ms) - watermark.lateness_ms
 
 
 def _has_missed_records(position: ViewPosition) -> bool:
