@@ -257,7 +257,7 @@ class Lowering:
             self._check_repeatable(filter(None, (call.folded for call in calls.values())), _RECOMPUTED)
         keys = self._time_first(keys, changes)
         if aggregate.retention is not None and not changes.is_append_only:
-            hint = "Aggregate the stream in a subquery with its own retention and join afterwards, or remove the retention."
+            hint = "Declare a WATERMARK for each stream. To use a table, aggregate the stream in a subquery, and join afterwards."
             raise unsupported("a retention for rows that can change, such as those of a table or of a condition on NOW()", hint)
         step = AggregateStep(
             [changes.grouped(keys, arguments)], [*keys, *calls], list(calls.values()), aggregate.is_total, aggregate.retention

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import ClassVar, Final, Literal, NamedTuple
 
-from odradek.sql.engines.views.relations import Call, Retention, SortKey, Variable, WindowCall
+from odradek.sql.engines.views.relations import Call, Number, Retention, SortKey, Variable, WindowCall
 from odradek.sql.engines.views.sources import ViewSource
 from odradek.sql.errors import LimitExceeded
 from odradek.sql.language.catalog.model import Watermark
@@ -363,12 +363,12 @@ class WindowStep(Step):
     @property
     def time_reach(self) -> int | None:
         """The most by which two rows that affect each other can differ in the first sort key, if that is limited."""
-        distances = []
+        distances: list[Number] = []
         for call, (unit, start, end, _), _ in self.calls:
             if call.function == "SESSION":
                 distances.append(call.constant or 0)
             elif unit == "RANGE" and start is not None and end is not None:
-                distances += [abs(start), abs(end)]
+                distances += [start, -start, end, -end]
             else:
                 return None
         return math.ceil(max(distances))
@@ -470,7 +470,7 @@ class FinalStep(ResultStep):
 
 @dataclass(eq=False)
 class RetentionStep(Step):
-    """Retracts the rows whose `time` is closed, and precedes the watermark by more than the retention."""
+    """Retracts the rows whose `time` has been closed for longer than the retention."""
 
     kind = "RETENTION"
     retention: Retention

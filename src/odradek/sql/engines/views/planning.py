@@ -109,7 +109,7 @@ def plan_view(
         if rejects_differences:
             reject_differences(differences)
         plan = None
-        if is_final or any(source.definition.watermark for source in found):
+        if is_final or (any(source.definition.watermark for source in found) and not keeps_first_rules):
             plan = _timed_plan(bound, Algebra(functions), kept_key, is_final=is_final, retention_ms=retention_ms)
             shared.uses_retention = plan is not None
         plan = plan or _plan(bound, shared, kept_key)

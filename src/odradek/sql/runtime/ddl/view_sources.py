@@ -49,8 +49,8 @@ class ViewSources:
         source = with_wide_decimals(source)
         row_id = [one for one in source.schema.keys if one not in source.visible_columns]
         found = declared(source, (*query_columns(source), *row_id), PSEUDO_NAMES | {one.name for one in row_id})
-        topic = None if source.watermark is None else self._facts.topic(source.topic)
-        return found if topic is None else replace(found, partition_count=topic.partitions)
+        layout = None if source.watermark is None else self._facts.topic(source.topic)
+        return found if layout is None else replace(found, partition_count=layout.partitions)
 
     def _fitting_known_records(self, stream: Source) -> Source:
         if self._replaced is None or Dialect.of(self._replaced.settings) != self._facts.dialect:

@@ -235,7 +235,9 @@ class ProcessingLog:
         includes_rows = self._cluster.settings[LOG_INCLUDES_ROWS]
         message = failure.message if includes_rows else failure.without_values
         if failure.is_warning:
-            self._add_example(query_id, Example(failure.message, is_failure=False), sys.maxsize)
+            # A view's status has the count of its late records.
+            if failure.record is None:
+                self._add_example(query_id, Example(failure.message, is_failure=False), sys.maxsize)
             warning = {"errorMessage": message[:_TEXT_MAX], "record": None, "cause": ()}
             self._write(f"processing.{query_id}.{failure.step}", _TYPES[failure.kind], warning, "WARN")
             return

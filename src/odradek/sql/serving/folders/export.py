@@ -150,7 +150,7 @@ def _spellings(statement: Defining, trial: Trial, settings: SqlSettings) -> Iter
         else:
             kept.pop("ON_ERROR", None)
         watermark = catalog.sources[statement.name].watermark
-        statement = replace(statement, columns=columns, properties=kept, watermark=watermark and watermark.clause)
+        statement = replace(statement, columns=columns, properties=kept, watermark=None if watermark is None else watermark.clause)
     yield replace(statement, text=format_statement(statement))
 
 

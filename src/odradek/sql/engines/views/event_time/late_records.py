@@ -1,6 +1,6 @@
 """Counts a view's late records in the offset metadata of its readers, and describes them for its status.
 
-Anyone can list those that are late by the order of their partition from the topic. The others, which have arrived after the view had
+`skipped_records` lists those that are late by the order of their partition. The others, which have arrived after the view had
 passed an idle partition, are noted with their first and last offset.
 """
 
@@ -40,8 +40,9 @@ def late_warnings(counts: Mapping[str, int]) -> list[str]:
             warnings.append(f"Late records of {source}, which the view lacks: {counts[name]:,}. To list them: {listing}")
         elif name.startswith(_SPANNED):
             source, partition, first, last = name.removeprefix(_SPANNED).split("\0")
+            offsets = f"offset {first}" if first == last else f"offsets {first} to {last}"
             warnings.append(
                 f"Records of {source} that arrived after the view had passed their time: {counts[name]:,}, in partition {partition}, "
-                f"offsets {first} to {last}. The processing log has each offset. For an idle partition, raise watermark.idle.partition.ms."
+                f"{offsets}. The processing log has each offset. For an idle partition, raise watermark.idle.partition.ms."
             )
     return warnings

@@ -75,15 +75,15 @@ def _never_final(steps: Sequence[Step], analysis: TimeAnalysis) -> SqlError:
         if source.key is None:
             return SqlError(f"{_NEVER_FINAL} {source.name} has no watermark.", hint=f"First {source.watermark_advice}.")
     for step in steps[:-1]:
-        has_lags = any(analysis.facts(rows.flows, rows.columns).closing(rows.columns) for rows in step.inputs)
-        if not has_lags or analysis.facts([Flow(step)], step.columns).closing(step.columns):
+        can_lose_time = (step.bounding_clause or step.uses_clock) and any(read.time for read in upstream_sources(step))
+        if not can_lose_time or analysis.facts([Flow(step)], step.columns).closing(step.columns):
             continue
         if isinstance(step, ClockStep):
             hint = "Compare the times of the records instead, as in p.ts <= o.ts + INTERVAL '15 minutes'."
             return SqlError(f"{_NEVER_FINAL} a condition on NOW() changes them without a record.", hint=hint)
         if not isinstance(step, JoinStep) or all(read.time for read in upstream_sources(step)):
             message = f"{_NEVER_FINAL} a later record can always change the rows of the step {step.kind} ({step.describe()})."
-            return SqlError(message, hint=f"Use {step.bounding_clause}." if step.bounding_clause else None)
+            return SqlError(message, hint=f"Use {step.bounding_clause}.")
     for source in (step.source for step in steps if isinstance(step, ReadStep) and step.time is None):
         hint = "Join it in the query that reads this view, or read its versions from a stream with ASOF JOIN."
         if source.definition.view is not None:

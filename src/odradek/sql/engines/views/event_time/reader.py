@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Final, final
 
-from odradek.sql.engines.streaming.processing_log import ProcessingFailure
+from odradek.sql.engines.streaming.processing_log import ProcessingFailure, RecordPosition
 from odradek.sql.engines.views.event_time import late_records
 from odradek.sql.engines.views.event_time.idleness import TimeNames
 from odradek.sql.engines.views.event_time.lateness import NO_TIME, PartitionTime, in_ms
@@ -120,4 +120,5 @@ class TimedReader(Reader):
         else:
             late_records.count_in_span(values, source, record.partition, record.offset)
         message = f"Dropped the late record at offset {record.offset} of {record.topic}-{record.partition}"
-        self._problems.log(ProcessingFailure("record", message, topic=record.topic, is_warning=True, label=message))
+        position = RecordPosition(record.topic, record.partition, record.offset)
+        self._problems.log(ProcessingFailure("record", message, is_warning=True, record=position, label=message))

@@ -36,9 +36,9 @@ class _ClosingRows(Operator, Closer):
         self._rows.section.add_weights({key_of(row[column], pack(row)): weight for row, weight in changes if row[column] is not None})
 
     def _expiry_bound(self, time_ms: int, retention: Retention) -> int:
-        """Only a closed row expires. The wall clock limits the watermark, as it limits any other retention."""
-        by_age = self._closing._replace(lag_us=retention.span_ms * 1_000)
-        return min(self._closing.bound(time_ms), by_age.bound(min(time_ms, self._now_ms())))
+        """The retention starts when a row closes. The wall clock limits the watermark, as it limits any other retention."""
+        expiry = self._closing._replace(lag_us=max(self._closing.lag_us, 0) + retention.span_ms * 1_000)
+        return expiry.bound(min(time_ms, self._now_ms()))
 
 
 @final
