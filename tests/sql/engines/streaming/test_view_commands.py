@@ -49,7 +49,7 @@ def engine():
         ("CREATE UNIQUE INDEX ON v (g)", "must include the key"),
         ("CREATE INDEX i ON v (g); CREATE INDEX i ON w (n)", "already exists"),
         ("DROP INDEX i", "does not exist"),
-        ("CREATE MATERIALIZED VIEW x AS SELECT * FROM t EMIT CHANGES", "no EMIT clause"),
+        ("CREATE MATERIALIZED VIEW x AS SELECT * FROM t EMIT CHANGES", "no EMIT CHANGES clause"),
         ("CREATE MATERIALIZED VIEW x AS SELECT * FROM t WITH NO DATA", "always filled"),
         ("CREATE MATERIALIZED VIEW x AS SELECT * FROM missing", "MISSING does not exist"),
         ("CREATE MATERIALIZED VIEW x AS SELECT ROWTIME FROM t", "reserved column name"),

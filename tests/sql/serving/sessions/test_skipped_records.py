@@ -364,3 +364,19 @@ def test_array_in_a_text_column_is_its_json(platform):
     assert list(islice(platform.sql.execute("SELECT page FROM clicks EMIT CHANGES"), 1)) == expected
     platform.sql.execute("SET 'ksql.dialect' = 'ksqldb'")
     assert platform.read("SELECT page FROM clicks") == [("[a, b, 3, null]",)]
+
+
+@pytest.mark.slow
+def test_late_record_is_counted_and_listed_although_a_partition_is_idle(platform):
+    platform.declare()
+    platform.sql.execute("ALTER STREAM clicks ADD WATERMARK FOR rowtime AS rowtime - INTERVAL '1 minute'")
+    for n, age_minutes in ((1, 30), (2, 20), (4, 30), (8, 0)):
+        platform.send(n, age_ms=age_minutes * 60_000)
+    platform.sql.execute("SET 'watermark.idle.partition.ms' = '100'")
+    platform.create_view("sums", "SELECT sum(n) AS n FROM clicks GROUP BY date_trunc('minute', rowtime) EMIT ON WINDOW CLOSE")
+
+    eventually(lambda: sorted(platform.sql.execute("SELECT n FROM sums")), [(1,), (2,)])
+    (warning,) = platform.view("sums")[2:]
+    assert "Late records of clicks, which the view lacks: 1." in warning
+    listing = warning.partition("To list them: ")[2].replace("*", "rowoffset")
+    assert [platform.read(listing), platform.read(TOTAL)] == [[(2,)], [(15,)]]

@@ -16,7 +16,7 @@ from odradek.sql.language.catalog.references import map_references
 from odradek.sql.language.catalog.shown_names import ShownNames
 from odradek.sql.language.syntax import statements as s
 from odradek.sql.language.syntax.expressions import Literal
-from odradek.sql.language.syntax.formatting import quoted_if_needed, string_literal
+from odradek.sql.language.syntax.formatting import format_watermark, quoted_if_needed, string_literal
 from odradek.sql.language.syntax.parser import parse_statement
 from odradek.sql.language.syntax.queries import SourceRef
 from odradek.sql.language.types.sql_types import BOOLEAN
@@ -362,9 +362,14 @@ class _Planner:
             yield [replace(new, or_replace=True, properties={"FORCE": Literal(False, BOOLEAN), **new.properties})]
         if isinstance(new, s.CreateSource) and part != "kind":
             fresh = plan_command(new, "", catalog.without_source(new.name), trial.environment(trial.settings(wanted.settings)), 0).catalog
+            alter, changes = f"ALTER {new.kind} {quoted_if_needed(new.name)}", []
             if added := fresh.sources[new.name].schema.values[len(catalog.sources[new.name].schema.values) :]:
                 columns = ", ".join(f"ADD COLUMN {quoted_if_needed(one.name)} {one.type.format(quoted_if_needed)}" for one in added)
-                yield [parse_statement(f"ALTER {new.kind} {quoted_if_needed(new.name)} {columns};")]
+                changes.append(columns)
+            if (watermark := fresh.sources[new.name].watermark) != catalog.sources[new.name].watermark:
+                changes.append("DROP WATERMARK" if watermark is None else f"ADD {format_watermark(watermark.clause, quoted_if_needed)}")
+            if changes:
+                yield [parse_statement(f"{alter} {change};") for change in changes]
         if is_stateless:
             yield [self._drop(existing), new]
 
