@@ -54,9 +54,10 @@ def topic_is_created_changed_truncated_and_deleted(page, bootstrap):
 
     click(page, "Configuration", "link")
     click(page, "Edit retention.ms")
-    fill(page, {"Value": "7200000"})
+    fill(page, {"Value": "2h"})
     click(page, "Save")
-    assert "--set retention.ms=7200000" in done(page, "Set retention.ms")
+    click(page, "Change the setting")
+    assert "--set retention.ms=7200000" in done(page, "to 2 hours")
 
     page.goto("topic/life/partitions")
     page.get_by_text("Manage").click()
@@ -161,7 +162,7 @@ def group_shows_members_and_lag_and_is_reset_after_a_preview(page, bootstrap):
         one.subscribe("read")
         one.get()
         one.commit()
-        # The list comes from a sample that can be older than the group, and the page does not refresh.
+        # The list comes from a sample that can be older than the group.
         wait_until(lambda: page.goto("groups") and page.get_by_role("link", name=HOSTILE, exact=True).count(), "the group")
         click(page, HOSTILE, "link")
         expect(page.get_by_role("region", name="Members")).to_contain_text("read 0")

@@ -24,7 +24,7 @@ from odradek.console.pages.schemas import _indented
 from odradek.testing import Kafka
 from tests.connect.worker_server import WorkerServer
 from tests.console.core_pages import write
-from tests.console.harness import HOSTILE, Session, console
+from tests.console.harness import HOSTILE, Session, agreement, console
 from tests.support.polling import wait_until
 from tests.support.shared_broker import NO_RETENTION
 
@@ -300,7 +300,12 @@ def test_dead_letter_is_retried_once_and_the_others_keep_waiting(kafka, session)
     read_by(kafka, "mailer", "mails")
     write_dead_letters(kafka, "mails", ["mailer", "printer", "mailer", "mailer"])
 
-    statuses = [session.post("topic/mails.dead/dead-letters/retry?group=mailer", {"records": "0:2"}).status_code for _ in range(2)]
+    retry, fields = "topic/mails.dead/dead-letters/retry?group=mailer", {"records": "0:2"}
+    effect = session.post(retry, fields)
+    assert "retries 1 dead letter of mailer" in effect.text
+    assert "mails-0@2: ValueError" in effect.text
+
+    statuses = [session.post(retry, fields | agreement(effect)).status_code for _ in range(2)]
 
     assert statuses == [200, 409]
     (record,) = exported(session, "mails")
@@ -311,16 +316,18 @@ def test_dead_letter_is_retried_once_and_the_others_keep_waiting(kafka, session)
 
 
 def test_retry_reaches_other_groups_only_with_consent(kafka, session):
-    read_by(kafka, "reports", "fees")
     write_dead_letters(kafka, "fees", ["charger"] * 2)
     retry = "topic/fees.dead/dead-letters/retry?group=charger"
 
-    assert "does not read fees" in session.post(retry, {"records": "0:0", "repeat": "1"}).text
+    assert "does not read fees" in session.post(retry, {"records": "0:0"}).text
     read_by(kafka, "charger", "fees")
-    assert "a second time" in session.post(retry, {"records": "0:0"}).text
-    session.post(retry, {"records": "0:0", "repeat": "1"}).raise_for_status()
+    agreed_alone = agreement(session.post(retry, {"records": "0:0"}))
+    read_by(kafka, "reports", "fees")
+    outdated = session.post(retry, {"records": "0:0"} | agreed_alone)
+    assert (outdated.status_code, "a second time: reports" in outdated.text) == (409, True)
+    session.agree(retry, {"records": "0:0"}).raise_for_status()
     read_by(kafka, "charger", "fees.dead.retry")
-    session.post(retry, {"records": "0:1"}).raise_for_status()
+    session.agree(retry, {"records": "0:1"}).raise_for_status()
 
     assert [record["value"] for record in exported(session, "fees")] == ["value 0"]
     assert [record["value"] for record in exported(session, "fees.dead.retry")] == ["value 1"]
@@ -333,9 +340,9 @@ def test_job_of_a_share_group_is_returned_to_its_queue(kafka, session):
         consumer.acknowledge(*consumer.poll(timeout_s=60), AcknowledgeType.REJECT)
         wait_until(lambda: "packers has 1 dead letter" in session.client.get("").text)
         path = "topic/__dlq.packers.parcels/dead-letters"
-        assert "No other group receives them again" in session.client.get(path, params={"group": "packers"}).text
+        assert "No other group receives them again" in session.post(f"{path}/retry?group=packers", {"records": "0:0"}).text
 
-        session.post(f"{path}/retry?group=packers", {"records": "0:0"}).raise_for_status()
+        session.agree(f"{path}/retry?group=packers", {"records": "0:0"}).raise_for_status()
 
         assert [(job.offset, job.delivery_count) for job in consumer.poll(timeout_s=60)] == [(0, 1)]
 
@@ -344,7 +351,7 @@ def test_discarding_a_full_list_reveals_the_next_dead_letters(kafka, session):
     write_dead_letters(kafka, "scans", ["scanner"] * (LETTERS_MAX + 1))
     oldest, *others = waiting(session, "scans", "scanner")
 
-    session.post("topic/scans.dead/dead-letters/discard?group=scanner", {"records": ",".join(others), "confirm": "scanner"})
+    session.agree("topic/scans.dead/dead-letters/discard?group=scanner", {"records": ",".join(others)})
 
     assert waiting(session, "scans", "scanner") == [oldest, f"0:{LETTERS_MAX}"]
 
@@ -358,10 +365,8 @@ def test_page_counts_all_open_dead_letters_by_error_and_agrees_with_the_command(
     text = wait_until(page, accept=lambda text: "<h2>1,200 open dead letters" in text)
     assert "faxes.dead deletes open dead letters after 7 days" in text
     assert "<img" not in text
-    # The script supports one refreshed region.
-    assert text.count("data-refresh=") == 1
     assert main(["dlq", "discard", "faxes.dead", "0:1-100", "--yes", "-b", kafka.bootstrap]) == 0
-    session.post("topic/faxes.dead/dead-letters/discard?group=faxer", {"records": "0:101", "confirm": "faxer"}).raise_for_status()
+    session.agree("topic/faxes.dead/dead-letters/discard?group=faxer", {"records": "0:101"}).raise_for_status()
     write_dead_letters(kafka, "faxes", ["faxer"])
     capsys.readouterr()
 

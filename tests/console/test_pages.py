@@ -162,7 +162,7 @@ def test_connector_is_tried_created_and_its_dlq_retried_without_showing_secrets(
         expect(page.get_by_role("region", name="Preview")).to_contain_text('{"a":1}')
         assert not (tmp_path / "out").exists()
         click(page, "Create")
-        done(page, "Saved the connector")
+        done(page, "Created the connector")
         expect(page.get_by_role("region", name="Tasks")).to_contain_text("Task 0")
         assert platform.kafka.wait_until(lambda: "onerror" in page.request.get("connector?name=out&tab=dlq").text())
         for path in ("connector?name=out", "connector?name=out&tab=logs", "connect/edit?name=out", "topic/connect-configs/export"):

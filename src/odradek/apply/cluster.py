@@ -31,6 +31,7 @@ from odradek.protocol.messages.describe_cluster import DescribeClusterRequest, D
 from odradek.security.acl import AclFilter, AclOperation, ResourceKind
 from odradek.serde.errors import RegistryRefused, RegistryUnreachable, SubjectError
 from odradek.serde.registry_client import RegistryClient
+from odradek.toolkit.topic_losses import record_counts
 from odradek.web.clients.connect import WorkerClient, explicit_login
 from odradek.web.clients.context import LOGIN_HINT, ServiceContext
 from odradek.web.clients.usage import LOCAL, NONE, SETTING_BY_SERVICE, STATE_TOPIC_BY_SERVICE, default_url
@@ -72,6 +73,9 @@ class Cluster:
 
     def topics(self) -> dict[str, TopicDescription]:
         return dict(self.run(self.admin.describe_topics(None)).topics)
+
+    def record_counts(self, topics: Collection[TopicDescription]) -> dict[str, int]:
+        return self.run(record_counts(self.admin, topics, timeout_s=self.timeout_s))
 
     def request(self, request: Message, response: type[Response]) -> Response:
         """Send a request that the admin client has no method for."""

@@ -16,7 +16,6 @@ from odradek.apply.planning import make_plan
 from odradek.apply.results import ApplyResult, PlanResult
 from odradek.apply.run_lock import RunLock
 from odradek.apply.subfolders import lock_subfolders
-from odradek.apply.topic_costs import record_counts
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import ExplainedError, OdradekError
 from odradek.client.errors import ConnectionLost, OperationTimedOut
@@ -170,7 +169,7 @@ def _require_empty(cluster: Cluster, names: Sequence[str]) -> None:
         # An error hides the partitions. Only a query whose topic is already gone can still be dropped.
         if topic.error_code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
             require_described(topic.name, topic.error_code)
-    for name, count in record_counts(cluster, topics).items():
+    for name, count in cluster.record_counts(topics).items():
         if count:
             raise ApplyError(f"topic {name} has received records since the plan")
 

@@ -13,7 +13,6 @@ from odradek.apply.definitions import Topic, setting_node
 from odradek.apply.errors import ApplyError
 from odradek.apply.folder import Folder
 from odradek.apply.replicas import plan_replicas, replica_counts
-from odradek.apply.topic_costs import affects_cleanup, record_counts, setting_losses
 from odradek.apply.usage import UsageReader
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import SettingError
@@ -28,6 +27,7 @@ from odradek.security.acl import AclOperation, ResourceKind
 from odradek.security.sentences import action
 from odradek.services.core.usage import Role, Usage, Use, partition_problem, setting_problem
 from odradek.services.stateful_readers import growth_warnings
+from odradek.toolkit.topic_losses import affects_cleanup, setting_losses
 
 # Apache Kafka's controller writes at most 10,000 records for a request, including those of the topics' settings.
 _DRY_RUN_PARTITIONS_MAX: Final = 250
@@ -190,13 +190,14 @@ def _plan_settings(
         return
     dry_run = cluster.each(AlterTopicSettings(changes_by_topic, is_dry_run=True), changes_by_topic)
     valid = _validated(plan, cluster, {name: topics[name] for name in changes_by_topic}, dry_run)
-    counts = record_counts(cluster, [existing[name] for name in valid if affects_cleanup(changes_by_topic[name])])
+    counts = cluster.record_counts([existing[name] for name in valid if affects_cleanup(changes_by_topic[name])])
     for name in valid:
         changes = changes_by_topic[name]
         effective = {key: setting.value or "" for key, setting in settings[name].items()}
         shown = {key: value if settings[name][key].is_own else f"{value} (default)" for key, value in effective.items()}
         details = [transition(key, shown.get(key), value, unset="the cluster's default") for key, value in changes.items()]
-        losses = list(setting_losses(cluster, existing[name], effective, changes, counts.get(name, 0)))
+        count = counts.get(name, 0)
+        losses = cluster.run(setting_losses(cluster.admin, existing[name], effective, changes, count, timeout_s=cluster.timeout_s))
         plan.changes.append(Change("update", "topic", name, Batched(alter, name, changes), details, losses, bool(losses)))
         plan.notes += [f"topic {name}: {note}" for note in validation_notes(changes)]
 
@@ -247,7 +248,7 @@ def plan_topic_deletions(plan: Plan, cluster: Cluster, topics: Sequence[TopicDes
                 what = f"you may not {action(AclOperation.DELETE, ResourceKind.TOPIC, topic.name)}"
                 raise ApplyError(what, help_line="`odradek acl test` shows why")
             allowed.append(topic)
-    counts = record_counts(cluster, allowed)
+    counts = cluster.record_counts(allowed)
     for topic in allowed:
         name, count = topic.name, counts[topic.name]
         costs = [f"deletes up to {count:,} records"] if count else []

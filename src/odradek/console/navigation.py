@@ -20,6 +20,7 @@ from odradek.console.pages import (
     sql,
     sql_sources,
     streams,
+    topic_changes,
     topics,
     trace,
 )
@@ -38,7 +39,7 @@ class Area(NamedTuple):
 AREAS: Final = (
     Area("Overview", "", "overview", "o", (overview.routes,)),
     Area("Data flow", "flow", "flow", "f", (flow.routes,)),
-    Area("Topics", "topics", "topics", "t", (topics.routes, records.routes, produce.routes, dead_letters.routes)),
+    Area("Topics", "topics", "topics", "t", (topics.routes, topic_changes.routes, records.routes, produce.routes, dead_letters.routes)),
     Area("Groups", "groups", "groups", "g", (groups.routes,)),
     Area("Schemas", "schemas", "schemas", "s", (schemas.routes,)),
     Area("Connect", "connect", "connect", "c", (connect.routes,)),

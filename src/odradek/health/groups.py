@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from odradek.base.name_lists import counted
-from odradek.health.group_names import group_label, query_id
+from odradek.health.group_names import group_label, query_id, restart_advice
 from odradek.health.history import History
 from odradek.health.readings import Readings
 from odradek.health.sample import Sample, sample_groups
@@ -56,7 +56,8 @@ def lag_problems(sample: Sample, history: History) -> Iterator[Problem]:
         command = ("group", "describe", name)
         lags = [point.lag_by_group.get(name, 0) for point in points]
         if sample.groups[name].members == 0:
-            detail = f"It is {lag:,} records behind. Start its consumers, or delete it if it is no longer used."
+            remedy = restart_advice(name) or "Start its consumers, or delete it if it is no longer used."
+            detail = f"It is {lag:,} records behind. {remedy}"
             yield Problem(Level.WARNING, f"The lagging {label} has no members", detail, command)
         elif len(lags) == GROWING_POINTS and lags[-1] - lags[0] >= LAG_MIN and lags == sorted(set(lags)):
             detail = f"It is {lag:,} records behind. Check that its members run, or add members."

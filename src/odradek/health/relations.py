@@ -15,13 +15,17 @@ from typing import Any, Final
 
 from odradek.base.sql_labels import sql_label
 from odradek.base.units import age_text
-from odradek.health.connectors import summarize
+from odradek.health.connectors import Condition, summarize
 from odradek.health.readings import Readings
 from odradek.health.servers import SQL, Server
 from odradek.health.services import query, responding_server, shown_text, url_option
 from odradek.health.verdict import Level, Line, Problem
 
 Entry = Mapping[str, Any]
+
+# These replace the state of an entry that runs, but whose rows are old or wrong.
+STALE: Final = "STALE"
+FAULTY: Final = "FAULTY"
 
 _LEVEL_BY_STATE: Final = {
     **dict.fromkeys(("FAILED", "ERROR", "BLOCKED", "INCOMPLETE", "DETACHED"), Level.FAILING),
@@ -42,8 +46,8 @@ async def check_sources(readings: Readings, line: Line) -> None:
         prefixes = f"{source['name']}: ", f"{sql_label(source['name'])}: "
         messages = [warning["message"] for warning in listed.get("warnings", ())]
         warnings = [message[len(prefixes[0]) :] for message in messages if message.startswith(prefixes)]
-        reason = source["problem"] or " ".join(warnings)
-        line.problems += _problems(server, "Source", source, reason, f"DESCRIBE SOURCE {_identifier(source['name'])}", source["connector"])
+        warned = {**source, "problem": source["problem"] or " ".join(warnings)}
+        line.problems += _problems(server, "Source", warned, f"DESCRIBE SOURCE {_identifier(source['name'])}", source["connector"])
 
 
 async def check_views(readings: Readings, line: Line) -> None:
@@ -57,13 +61,12 @@ async def check_views(readings: Readings, line: Line) -> None:
     views = [] if listed is None else listed["views"]
     _summarize(line, views)
     for view in views:
-        reason = view.get("detached") or view.get("fault")
-        line.problems += _problems(server, "View", view, reason, f"EXPLAIN {view['queryId']}", view["queryId"])
+        line.problems += _problems(server, "View", view, f"EXPLAIN {view['queryId']}", view["queryId"])
     queries = await query(readings, line, SQL, server, "/ksql", {"ksql": "SHOW QUERIES;"})
     view_ids = {view["queryId"] for view in views}
     for entry in [] if queries is None else queries[0]["queries"]:
         if entry["id"] not in view_ids and entry["queryType"] == "PERSISTENT" and entry.get("state") == "ERROR":
-            line.problems += _problems(server, "SQL query", entry, None, f"EXPLAIN {entry['id']}", entry["id"])
+            line.problems += _problems(server, "SQL query", entry, f"EXPLAIN {entry['id']}", entry["id"])
 
 
 async def check_sinks(readings: Readings, line: Line) -> None:
@@ -73,10 +76,7 @@ async def check_sinks(readings: Readings, line: Line) -> None:
         return
     _summarize(line, listed["sinks"])
     for sink in listed["sinks"]:
-        reason = sink["problem"]
-        if not reason and (sink["stalenessSeconds"] or 0) > SINK_STALENESS_S_MAX:
-            reason = f"Its target is {_age(sink['stalenessSeconds'])} behind."
-        line.problems += _problems(server, "Sink", sink, reason, f"DESCRIBE SINK {_identifier(sink['name'])}", sink["connector"])
+        line.problems += _problems(server, "Sink", sink, f"DESCRIBE SINK {_identifier(sink['name'])}", sink["connector"])
 
 
 async def _show(readings: Readings, line: Line, server: Server, what: str) -> Entry | None:
@@ -85,31 +85,50 @@ async def _show(readings: Readings, line: Line, server: Server, what: str) -> En
 
 
 def _summarize(line: Line, entries: Sequence[Entry]) -> None:
-    summarize(line, (entry["state"] for entry in entries))
+    summarize(line, (relation_condition(entry).state for entry in entries))
     stalenesses_s = [entry["stalenessSeconds"] for entry in entries if entry.get("stalenessSeconds") is not None]
     if stalenesses_s:
         line.summary += f", at most {_age(max(stalenesses_s))} behind"
 
 
-def _problems(server: Server, noun: str, entry: Entry, reason: str | None, statement: str, subject: str) -> list[Problem]:
+def relation_condition(entry: Entry) -> Condition:
+    """The verdict on a source, view, sink or query, for `odradek status` and every page of the console."""
+    state, reason = entry["state"], entry.get("problem") or entry.get("detached") or entry.get("fault") or ""
+    staleness_s, limit_s = entry.get("stalenessSeconds") or 0, entry.get("stalenessLimitSeconds")
+    level = _LEVEL_BY_STATE.get(state)
+    if level is not Level.FAILING and limit_s is not None and staleness_s > limit_s:
+        # A paused view keeps its state, which is the cause.
+        return Condition(state if level else STALE, Level.FAILING, reason or f"Reads wait or fail beyond {_age(limit_s)}.")
+    if level is not None:
+        return Condition(state, level, reason)
+    if entry.get("fault"):
+        return Condition(FAULTY, Level.FAILING, reason)
+    is_sink = "relation" in entry
+    if is_sink and not reason and staleness_s > SINK_STALENESS_S_MAX:
+        return Condition(STALE, Level.WARNING, f"Its target is {_age(staleness_s)} behind.")
+    return Condition(state, Level.WARNING if reason else Level.OK, reason)
+
+
+def predicate_of(entry: Entry, condition: Condition) -> str:
+    """Continues a title such as `View totals`."""
+    if condition.state in ("FAILED", "ERROR"):
+        return "has failed"
+    if condition.state == FAULTY:
+        return "has wrong or incomplete rows"
+    if condition.level is Level.FAILING and _LEVEL_BY_STATE.get(condition.state) is not Level.FAILING:
+        return f"is {_age(entry['stalenessSeconds'])} behind its database"
+    if condition.state in _LEVEL_BY_STATE:
+        return f"is in the state {condition.state}"
+    return "needs attention"
+
+
+def _problems(server: Server, noun: str, entry: Entry, statement: str, subject: str) -> list[Problem]:
     """None or one."""
-    state, staleness_s, limit_s = entry["state"], entry.get("stalenessSeconds"), entry.get("stalenessLimitSeconds")
-    level = _LEVEL_BY_STATE.get(state, Level.WARNING if reason else Level.OK)
-    if state in ("FAILED", "ERROR"):
-        predicate = "has failed"
-    elif level is not Level.FAILING and staleness_s is not None and limit_s is not None and staleness_s > limit_s:
-        level, predicate = Level.FAILING, f"is {_age(staleness_s)} behind its database"
-        reason = reason or f"Reads wait or fail beyond {_age(limit_s)}."
-    elif state in _LEVEL_BY_STATE:
-        predicate = f"is in the state {state}"
-    elif entry.get("fault"):
-        level, predicate = Level.FAILING, "has wrong or incomplete rows"
-    elif reason:
-        predicate = "needs attention"
-    else:
+    condition = relation_condition(entry)
+    if condition.level is Level.OK:
         return []
-    title = f"{noun} {entry.get('id') or sql_label(entry['name'])} {predicate}"
-    return [Problem(level, title, shown_text(reason or ""), ("sql", "-e", statement), url_option(SQL, server), subject)]
+    title = f"{noun} {entry.get('id') or sql_label(entry['name'])} {predicate_of(entry, condition)}"
+    return [Problem(condition.level, title, shown_text(condition.reason), ("sql", "-e", statement), url_option(SQL, server), subject)]
 
 
 def _age(seconds: float) -> str:

@@ -23,6 +23,7 @@ from odradek.client.connection.core.cluster import NO_LEADER, Cluster
 from odradek.client.consumer.core.skipped_records import SkippedRecords, split_note
 from odradek.protocol.standby import StandbyStatus
 from odradek.services.cluster_permissions import allows_on_cluster
+from odradek.services.core.own_groups import bookkeeper_of
 
 T = TypeVar("T")
 
@@ -242,7 +243,10 @@ class _Committed:
 async def _groups(admin: AdminClient, applications: Collection[str]) -> list[_Committed]:
     listed = [group for group in await admin.list_groups() if not is_heartbeat_group(group.group_id)]
     described = await _members(admin, listed)
-    committed = (await admin.committed_offsets([one.group_id for one in listed if one.type != SHARE])).done
+    # The offsets of the platform's own groups are no positions of a consumer.
+    own_ids = {group.group_id for group in listed if group.state == EMPTY and bookkeeper_of(group.group_id)}
+    consumer_ids = [group.group_id for group in listed if group.type != SHARE and group.group_id not in own_ids]
+    committed = (await admin.committed_offsets(consumer_ids)).done
     starts = (await admin.share_groups.starts([one.group_id for one in listed if one.type == SHARE], include_unavailable=True)).done
     found = []
     for group in listed:
@@ -254,7 +258,7 @@ async def _groups(admin: AdminClient, applications: Collection[str]) -> list[_Co
         lags = {partition: one.lag for partition, one in started.items()}
         notes = (split_note(commit.metadata or "")[1] for commit in committed.get(group.group_id, {}).values())
         skipped = [note for note in notes if note is not None]
-        is_known = group.group_id in committed or group.group_id in starts
+        is_known = group.group_id in committed or group.group_id in starts or group.group_id in own_ids
         found.append(_Committed(group, members, offsets, lags, is_streams, is_known, skipped))
     return found
 

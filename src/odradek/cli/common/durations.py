@@ -8,31 +8,21 @@ from __future__ import annotations
 
 import argparse
 import datetime
-import re
 from collections.abc import Callable
 from typing import Final
 
+from odradek.base.units import parse_span_ms
 from odradek.cli.common.time_zones import as_unambiguous
-
-_MS_BY_UNIT: Final = {"ms": 1, "s": 1_000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
-_PLAIN: Final = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h|d)?", re.ASCII)
-_ISO: Final = re.compile(r"P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+(?:\.\d+)?)S)?)?", re.IGNORECASE | re.ASCII)
 
 
 def span_type(*, unit: str | None) -> Callable[[str], int]:
     """Return an argparse type that parses a duration to milliseconds. A bare number is in `unit`, or is rejected if `unit` is None."""
 
     def span_ms(text: str) -> int:
-        if plain := _PLAIN.fullmatch(text):
-            written = plain[2] or unit
-            if written is None:
-                raise argparse.ArgumentTypeError(f"{text} has no unit; use {text}s, {text}m, {text}h or {text}d")
-            return round(float(plain[1]) * _MS_BY_UNIT[written])
-        iso = _ISO.fullmatch(text)
-        if iso is None or not any(iso.groups()):
-            raise argparse.ArgumentTypeError(f"{text!r} is not a duration; use 500ms, 30s, 15m, 2h, 7d or PT2H30M")
-        days, hours, minutes, seconds = (float(part or 0) for part in iso.groups())
-        return round(days * _MS_BY_UNIT["d"] + hours * _MS_BY_UNIT["h"] + minutes * _MS_BY_UNIT["m"] + seconds * 1_000)
+        try:
+            return parse_span_ms(text, unit=unit)
+        except ValueError as error:
+            raise argparse.ArgumentTypeError(str(error)) from None
 
     return span_ms
 

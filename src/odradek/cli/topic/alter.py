@@ -14,10 +14,17 @@ from dataclasses import dataclass, field
 
 from odradek.base.identifiers import TopicPartition
 from odradek.cli.cluster.replica_moves import add_limit_arguments, as_command_failure, executed
-from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, is_wanted, not_wanted
 from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.cli.topic.arguments import add_topic_arguments, described_topics, nothing_asked, refused, results, unset_names
+from odradek.cli.topic.arguments import (
+    add_topic_arguments,
+    described_topics,
+    nothing_asked,
+    refused,
+    results,
+    topic_settings_of,
+    unset_names,
+)
 from odradek.cli.topic.create import count
 from odradek.cli.topic.grow import repartitioning_warnings
 from odradek.cli.topic.other_copies import copy_notes
@@ -29,6 +36,7 @@ from odradek.client.errors import ClientError
 from odradek.config.topic.validation_note import validation_notes
 from odradek.reassignment.descriptions import cost_text
 from odradek.reassignment.operations import ChangeReplicationFactor
+from odradek.toolkit.topic_losses import COUNT_TIMEOUT_S, affects_cleanup, alteration_losses
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -68,7 +76,7 @@ class _Outcome:
 
 
 def run(options: argparse.Namespace) -> int:
-    settings: dict[str, str | None] = {**parse_assignments(options.set, option="--set"), **dict.fromkeys(options.unset)}
+    settings: dict[str, str | None] = {**topic_settings_of(options.set), **dict.fromkeys(options.unset)}
     if not settings and options.partitions is None and options.replication_factor is None:
         raise nothing_asked()
     if _waits(options) and options.replication_factor is None:
@@ -82,6 +90,7 @@ def run(options: argparse.Namespace) -> int:
             if options.partitions is not None and options.partitions > len(topic.partitions):
                 for warning in await repartitioning_warnings(admin, name):
                     print(warning if len(topics) == 1 else f"{warning} ({name})", file=sys.stderr)
+        await _warn_of_losses(admin, topics, settings, options.timeout / 1_000)
         if not options.dry_run and not is_wanted(options, f"Change {', '.join(names)}?"):
             return not_wanted()
         outcome = _Outcome()
@@ -109,6 +118,18 @@ def run(options: argparse.Namespace) -> int:
         return report
 
     return change(options, effect)
+
+
+async def _warn_of_losses(
+    admin: AdminClient, topics: Mapping[str, TopicDescription], settings: Mapping[str, str | None], timeout_s: float
+) -> None:
+    """The change itself reports a rejected setting."""
+    if not affects_cleanup(settings):
+        return
+    validated = await admin.alter_topic_settings(list(topics), settings, is_dry_run=True)
+    for name in validated.done:
+        for loss in await alteration_losses(admin, topics[name], settings, timeout_s=min(timeout_s, COUNT_TIMEOUT_S)):
+            print(f'warning: topic "{name}": {loss}', file=sys.stderr)
 
 
 async def _change_replicas(

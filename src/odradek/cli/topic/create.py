@@ -5,9 +5,8 @@ from __future__ import annotations
 import argparse
 
 from odradek.base.error_codes import ErrorCode
-from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.cluster_command import Report, add_cluster_arguments, perform
-from odradek.cli.topic.arguments import add_topic_arguments, refused, results
+from odradek.cli.topic.arguments import add_topic_arguments, refused, results, topic_settings_of
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.topic_calls import DEFAULT, NewTopic
 from odradek.client.errors import BrokerError
@@ -34,7 +33,7 @@ def count(text: str) -> int:
 
 
 def run(options: argparse.Namespace) -> int:
-    settings = parse_assignments(options.set, option="--set")
+    settings = topic_settings_of(options.set)
     topic = NewTopic(options.partitions, options.replication_factor, settings)
     names = list(dict.fromkeys(options.topics))
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import ssl
+from collections.abc import Mapping
 from functools import cached_property
 from typing import Final, final
 
@@ -40,12 +41,8 @@ from odradek.web.kafka_credentials import connector_as
 READ_TIMEOUT_S: Final = 4
 CHANGE_TIMEOUT_S: Final = 30
 CLIENT_ID: Final = "odradek-console"
-_REGISTRY_PATIENCE: Final = {
-    "max.retries": "1",
-    "retries.wait.ms": "200",
-    "http.connect.timeout.ms": "2000",
-    "http.read.timeout.ms": "15000",
-}
+_REGISTRY_READS: Final = {"max.retries": "0", "http.connect.timeout.ms": "2000", "http.read.timeout.ms": "5000"}
+_REGISTRY_CHANGES: Final = {**_REGISTRY_READS, "max.retries": "1", "retries.wait.ms": "200", "http.read.timeout.ms": "15000"}
 
 
 @final
@@ -112,8 +109,9 @@ class Access:
         await asyncio.gather(*(one.close() for one in self.watchers.values()))
         if self._http is not None:
             await self._http.aclose()
-        if (registry := self.__dict__.get("registry")) is not None:
-            registry.close()
+        for name in ("registry", "patient_registry"):
+            if (registry := self.__dict__.get(name)) is not None:
+                registry.close()
 
     def producer(self, record_bytes_max: int, compression: str | None = None) -> Producer:
         """A new producer, which the caller starts and closes."""
@@ -141,11 +139,19 @@ class Access:
     @cached_property
     def registry(self) -> RegistryClient | None:
         """The blocking registry client, or None if the cluster has no registry."""
+        return self._registry_client(_REGISTRY_READS)
+
+    @cached_property
+    def patient_registry(self) -> RegistryClient | None:
+        """The same with a long timeout, for changes and compatibility checks."""
+        return self._registry_client(_REGISTRY_CHANGES)
+
+    def _registry_client(self, timeouts: Mapping[str, str]) -> RegistryClient | None:
         cluster, login = self.cluster, self.login
         if cluster.registry is None:
             return None
         urls = cluster.registry.split(",")
-        settings = {**_REGISTRY_PATIENCE, **cluster.registry_client}
+        settings = {**timeouts, **cluster.registry_client}
         if cluster.services_ca is not None:
             settings["schema.registry.ssl.truststore.location"] = cluster.services_ca
         elif cluster.services_certificates and not any("ssl.truststore." in name for name in settings):

@@ -5,10 +5,9 @@ from __future__ import annotations
 from contextlib import aclosing
 from typing import Final, final
 
-from odradek.base.share_dlq_names import is_share_dlq
 from odradek.client import AdminClient
 from odradek.client.connection.core.cluster import TopicDescription
-from odradek.client.dead_letters.core.letter import DeadLetter, Owner, OwnerKind
+from odradek.client.dead_letters.core.letter import DeadLetter, Owner
 from odradek.client.dead_letters.core.queue import LetterPage, Queue
 from odradek.toolkit.dead_letters.reading import open_ranges, read_pages, stored_ranges
 from odradek.toolkit.dead_letters.resolution import read_queue
@@ -43,10 +42,9 @@ class Backlog:
                 self._size += letter.size
 
 
-async def read_backlog(admin: AdminClient, topic: TopicDescription, group_id: str) -> Backlog:
+async def read_backlog(admin: AdminClient, topic: TopicDescription, owner: Owner) -> Backlog:
     """Raises ClientError."""
-    kind = OwnerKind.SHARE_GROUP if is_share_dlq(topic.name) else OwnerKind.GROUP
-    queue = await read_queue(admin, topic, Owner(kind, group_id))
+    queue = await read_queue(admin, topic, owner)
     backlog = Backlog(topic, queue)
     async with aclosing(read_pages(admin, open_ranges(queue, await stored_ranges(admin, topic)))) as pages:
         async for page in pages:

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple, final
 
 from odradek.base.share_dlq_names import is_share_dlq
 from odradek.client import AdminClient, ClientError, TopicPartition
+from odradek.client.admin.core.group_description import SHARE
 from odradek.client.connection.core.cluster import TopicDescription
 from odradek.client.consumer.core.reading_plan import OffsetRange
 from odradek.client.dead_letters.core.letter import Owner, OwnerKind
@@ -60,6 +61,17 @@ class QueueFinder:
                 search.result()
         return [queue for queues in self._queues.values() for queue in queues]
 
+    async def owner(self, admin: AdminClient, sample: Sample, topic: TopicDescription, group_id: str) -> Owner:
+        """The group's type decides which records are its own. For a group that is gone, their headers do. Raises ClientError."""
+        share_group = Owner(OwnerKind.SHARE_GROUP, group_id)
+        if is_share_dlq(topic.name):
+            return share_group
+        if group_id in sample.groups:
+            is_share_group = sample.groups[group_id].listing.type == SHARE
+        else:
+            is_share_group = share_group in await self._owners(admin, topic)
+        return share_group if is_share_group else Owner(OwnerKind.GROUP, group_id)
+
     async def close(self) -> None:
         if self._search is not None:
             self._search.cancel()
@@ -96,8 +108,6 @@ class QueueFinder:
         return searched.owners
 
     async def _counted(self, admin: AdminClient, sample: Sample, topic: TopicDescription, owner: Owner) -> GroupQueue:
-        if owner.kind is OwnerKind.SHARE_GROUP and not is_share_dlq(topic.name):
-            return GroupQueue(owner.name, topic.name, 0, is_partial=False)
         queue = Queue(topic.name, owner)
         # A request for a group that the user may not describe would add an entry to the audit log at each refresh.
         if state_group(topic.name, owner) in sample.groups:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import accumulate, pairwise
+from itertools import accumulate, count, pairwise
 from statistics import fmean
 from typing import Final, NamedTuple
 
@@ -18,6 +18,8 @@ NODE_WIDTH: Final = 236
 COLUMN_GAP: Final = 20
 ROW_GAP: Final = 32
 MARGIN: Final = 4
+# So many nodes fit side by side on a screen of 1,280 pixels.
+ROW_NODES_MAX: Final = 4
 # An edge that points up is drawn this far from the middle, so that it does not cover one that points down.
 _RETURN_OFFSET: Final = 32
 # Rows may spread over this width, or over that of the widest row.
@@ -61,7 +63,7 @@ def draw(pipeline: Pipeline, heights: Mapping[str, int]) -> Drawing:
     rows = [[one for one in everything if one.row == number] for number in range(1 + max(one.row for one in everything))]
     width_max = max(_WIDTH_MIN, *(sum(one.width + COLUMN_GAP for one in row) - COLUMN_GAP for row in rows))
     for is_down in (True, False, True, False, True):
-        for row in rows if is_down else reversed(rows):
+        for row in filter(None, rows if is_down else reversed(rows)):
             _place(row, width_max, is_down=is_down)
     left = min(one.x - one.width / 2 for one in everything) - MARGIN
     for one in everything:
@@ -97,11 +99,17 @@ def _row_numbers(pipeline: Pipeline) -> dict[str, int]:
         visit(node)
     rows: dict[str, int] = {}
     for node in order:
-        rows[node] = max((row + 1 for other, row in rows.items() if node in targets[other]), default=0)
+        first = max((row + 1 for other, row in rows.items() if node in targets[other]), default=0)
+        rows[node] = next(row for row in count(first) if _has_space(rows, row))
     # A short branch moves down to where it joins a longer one.
     for node in reversed(order):
-        rows[node] = min((rows[one] - 1 for one in targets[node] if rows[one] > rows[node]), default=rows[node])
+        last = min((rows[one] - 1 for one in targets[node] if rows[one] > rows[node]), default=rows[node])
+        rows[node] = next(row for row in range(last, -1, -1) if row == rows[node] or _has_space(rows, row))
     return rows
+
+
+def _has_space(rows: Mapping[str, int], row: int) -> bool:
+    return list(rows.values()).count(row) < ROW_NODES_MAX
 
 
 def _chain(source: _Slot, target: _Slot, weight: float) -> list[_Slot]:

@@ -23,7 +23,8 @@ class Flow(NamedTuple):
     failures: list[Failure]
 
 
-async def read_flow(access: Access, sample: Sample) -> Flow:
+async def read_flow(access: Access, sample: Sample, first_wait_s: float | None = None) -> Flow:
+    """`first_wait_s` limits the wait for a service that has no recent reading."""
     cluster, cluster_id = access.cluster, sample.listing.cluster_id if sample.listing else None
     view = await limited_view(access, sample)
     configured: list[tuple[str, str | None, Reader]] = [
@@ -34,7 +35,7 @@ async def read_flow(access: Access, sample: Sample) -> Flow:
     ]
     await asyncio.gather(
         *(
-            access.watchers.setdefault((title, url), Watcher()).refresh(access.service(title, url), read)
+            access.watchers.setdefault((title, url), Watcher()).refresh(access.service(title, url), read, first_wait_s)
             for title, url, read in configured
             if url
         )

@@ -12,6 +12,7 @@ from dataclasses import replace
 from http import HTTPStatus
 from typing import Any, Final, TypeVar
 
+from odradek.base.sql_headers import OWN_CLIENT_HEADERS
 from odradek.base.sql_labels import sql_label
 from odradek.config.redaction import redacted_text
 from odradek.console.cluster.services import Metric, Service
@@ -20,6 +21,8 @@ from odradek.console.errors import Failure
 from odradek.console.flow.model import DLQ, EXPRESSION_ERROR, LATE_RECORDS, PROCESSING_LOG, Drop, Kind, Step
 from odradek.console.view.formats import counted
 from odradek.health.connectors import connector_condition
+from odradek.health.relations import predicate_of, relation_condition
+from odradek.health.services import shown_text
 from odradek.health.verdict import Level
 
 CONCURRENT_REQUESTS_MAX: Final = 8
@@ -81,7 +84,7 @@ def _with_task_counters(step: Step, task_count: int, metrics: Sequence[Metric]) 
 
 async def query_steps(server: Service) -> list[Step]:
     body = {"ksql": "SHOW QUERIES EXTENDED; SHOW STREAMS; SHOW TABLES;"}
-    queries, streams, tables = await server.call("POST", "ksql", body=body, is_quick=True)
+    queries, streams, tables = await server.call("POST", "ksql", body=body, headers=OWN_CLIENT_HEADERS, is_quick=True)
     topics = {one["name"]: one["topic"] for one in (*streams["streams"], *tables["tables"])}
     return [_query(one, topics) for one in queries["queryDescriptions"] if one["queryType"] == "PERSISTENT"]
 
@@ -99,13 +102,17 @@ def _query(query: Mapping[str, Any], topics: Mapping[str, str]) -> Step:
         result_warnings=tuple(query.get("queryWarnings", ())),
     )
     if view := query.get("view"):
-        state = f"BACKFILL {view['backfillPercent']}%" if view["state"] == "BACKFILLING" else step.state
+        condition = relation_condition(view)
+        state = f"BACKFILL {view['backfillPercent']}%" if condition.state == "BACKFILLING" else condition.state
+        reason = f"It {predicate_of(view, condition)}. {shown_text(condition.reason)}".strip()
+        if condition.level is not Level.OK:
+            step = replace(step, failure=reason) if condition.level is Level.FAILING else replace(step, warning=reason)
         step = replace(
             step, state=state, inputs=frozenset(view["sourceTopics"]), label=sql_label(view["name"]), kind_label="Materialized view"
         )
     if "ERROR" in states:
         errors = ["The log of its server has the error.", *(one["errorMessage"] for one in query.get("queryErrors", ()))]
-        step = replace(step, state="ERROR", failure=redacted_text(errors[-1])[:ERROR_CHARACTERS_MAX])
+        step = replace(step, state=step.state if step.failure else "ERROR", failure=redacted_text(errors[-1])[:ERROR_CHARACTERS_MAX])
     if (counts := query.get("recordCounts")) is None:
         return replace(step, unknown="The server reports no counters: it is not running the query, or is not a current Odradek server.")
     drops = _drops(counts["dropped"] | {EXPRESSION_ERROR: counts["expressionErrors"]}, counts["processingLogTopic"])

@@ -7,7 +7,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
-from odradek.base.share_dlq_names import GROUP_SUFFIX
 from odradek.client.admin.core.group_description import SHARE
 from odradek.console.dead_letters.finder import GroupQueue
 from odradek.console.flow.model import DLQ, Drop, Kind, Step
@@ -28,17 +27,13 @@ def combined_steps(reported: Iterable[Step], groups: Mapping[str, GroupSample], 
     steps = [_merged(parts) for parts in shares.values()]
     claimed = {one.group_id for one in steps}
     for name, group in groups.items():
-        if name not in claimed and group.topics and not _only_stores_retries(name, groups):
+        if name not in claimed and group.topics:
             step = _from_group(name, group)
             # Queries of different SQL services can have the same ID.
             steps.append(replace(step, name=name) if step.key in shares else step)
             shares[step.key] = []
     steps = [_with_group(one, groups[one.group_id], rates) if one.group_id and one.group_id in groups else one for one in steps]
     return sorted(steps, key=lambda one: (_URGENCY.index(one.tone), list(Kind).index(one.kind), one.name))
-
-
-def _only_stores_retries(name: str, groups: Mapping[str, GroupSample]) -> bool:
-    return name.endswith(GROUP_SUFFIX) and name.removesuffix(GROUP_SUFFIX) in groups and not groups[name].members
 
 
 def with_dead_letters(step: Step, queues: Sequence[GroupQueue]) -> Step:

@@ -9,6 +9,7 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
+from http import HTTPStatus
 from typing import Final, final
 
 from odradek.console.cluster.counters import Counters
@@ -39,12 +40,15 @@ class Watcher:
         # The number of dropped records of each step, and when that number was first seen.
         self._dropped: dict[str, tuple[int, float]] = {}
 
-    async def refresh(self, service: Service, read: Reader) -> None:
-        """Concurrent callers share one reading."""
+    async def refresh(self, service: Service, read: Reader, first_wait_s: float | None = None) -> None:
+        """Concurrent callers share one reading. Without a recent one, they wait for it up to `first_wait_s`."""
         if self._reading is None or self._reading.done():
             self._reading = asyncio.create_task(self._read(service, read), name=f"data flow of {service.url}")
         is_usable = self._read_s is not None and self._now_s() - self._read_s < AGE_S_MAX
-        for done in (await asyncio.wait([self._reading], timeout=WAIT_S if is_usable else None))[0]:
+        finished, _ = await asyncio.wait([self._reading], timeout=WAIT_S if is_usable else first_wait_s)
+        if not finished and not is_usable:
+            self._fail(Failure(f"{service.title} has not responded yet", service.url, status=HTTPStatus.ACCEPTED))
+        for done in finished:
             if not done.cancelled():
                 done.result()
 

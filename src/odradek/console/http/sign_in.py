@@ -38,7 +38,7 @@ class SignIn:
             candidates = [Credentials(mechanism, "", page.form.required("token").strip())]
         else:
             mechanisms = password_mechanisms(page.cluster.client) if mechanism == "auto" else [mechanism]
-            candidates = [Credentials(one, page.form.required("user"), page.form.required("password")) for one in mechanisms]
+            candidates = [Credentials(one, page.form.name("user"), page.form.required("password")) for one in mechanisms]
         with _auditing_failure(page, candidates[0].user or None):
             await self._sign_in(page, candidates)
         return JSONResponse({})

@@ -10,10 +10,13 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Mapping
 from contextlib import suppress
+from http import HTTPStatus
 from typing import Any, Final
 
 from starlette.responses import Response
 
+from odradek.base.sql_headers import OWN_CLIENT_HEADERS
+from odradek.base.sql_labels import sql_label
 from odradek.client import ClientError
 from odradek.client.dead_letters.core.queue import connector_queue
 from odradek.client.dead_letters.retention import read_expiry
@@ -23,10 +26,12 @@ from odradek.console.cluster.services import Service
 from odradek.console.cluster.visibility import limited_view
 from odradek.console.dead_letters.counter import COUNT_WAIT_S
 from odradek.console.errors import Failure
+from odradek.console.http.effects import Effect, fingerprint, require_unchanged
 from odradek.console.http.page import Change, Page, Routes, command_line, option
 from odradek.console.records.config_topics import reject_config_topics
 from odradek.console.redaction import hiding, redacted_value
-from odradek.console.view.formats import as_text
+from odradek.console.view.formats import as_text, counted
+from odradek.sql.language.syntax.sql_names import sql_name
 from odradek.web.clients.connect import kept_slot_warning
 
 routes: Final = Routes()
@@ -38,6 +43,10 @@ NOT_FOUND: Final = 404
 # A new connector starts with these values if it has the settings. The worker's defaults stay those of earlier releases.
 RECOMMENDED: Final = {REPAIR: "true"}
 SHOWN_KEYS_MAX: Final = 5
+_DLQ_EFFECTS: Final = {
+    "retry": "They go through the connector again, with its current configuration, after any newer records of the same key.",
+    "discard": "They are never delivered. They stay in the DLQ topic until odradek dlq purge or its retention deletes them.",
+}
 _CDC_CLASS: Final = re.compile(r"(?:^|\.)(?:postgres|mysql|mariadb)(?:[-_]?changes)?(?:connector)?$", re.IGNORECASE)
 
 
@@ -96,8 +105,9 @@ async def connector_page(page: Page) -> Response:
     values["is_cdc"] = bool(_CDC_CLASS.search(config.get(CLASS, "")))
     if tab == "status" and values["is_cdc"]:
         # MySQL has no slot, and another worker has no such route.
-        with suppress(Failure):
-            values["slot"] = await _worker(page).call("GET", "connectors", name, "slot")
+        slot = await page.panel("the replication slot", _worker(page).call("GET", "connectors", name, "slot"))
+        if not isinstance(slot, Failure) or slot.status in (HTTPStatus.ACCEPTED, HTTPStatus.SERVICE_UNAVAILABLE):
+            values["slot"] = slot
     elif tab == "tables":
         with hiding(secrets):
             found = await _extension(page, "GET", "connectors", name, "tables")
@@ -130,7 +140,7 @@ async def _dlq_summary(page: Page, name: str) -> dict[str, object]:
 @routes.get("/connect/edit")
 async def connector_form(page: Page) -> Response:
     name, plugin = page.query.exact("name"), page.query.text("plugin")
-    values = (await _shown_config(page, name))[1] if name else {}
+    stored, values = await _shown_config(page, name) if name else ({}, {})
     plugin = values.get(CLASS, plugin)
     if not plugin:
         return page.render("connect/plugins.html", plugins=await _worker(page).call("GET", "connector-plugins"))
@@ -145,18 +155,30 @@ async def connector_form(page: Page) -> Response:
     others = {key: value for key, value in values.items() if key not in definitions and key not in ("name", CLASS)}
     lines = "\n".join(f"{key}={value}".replace("\n", "\\n") for key, value in others.items())
     return page.render(
-        "connect/form.html", name=name, plugin=plugin, groups=groups, values=values, others=lines, can_repair=REPAIR in definitions
+        "connect/form.html",
+        name=name,
+        plugin=plugin,
+        groups=groups,
+        values=values,
+        others=lines,
+        version=fingerprint(stored) if name else "",
+        can_repair=REPAIR in definitions,
     )
+
+
+def _form_name(page: Page) -> str:
+    return page.form.required("name") if page.form.flag("exists") else page.form.name("name")
 
 
 async def _submitted_config(page: Page) -> dict[str, str]:
     """The form's configuration. A field of an existing connector that the user did not edit keeps its value, which may be a secret."""
     form = page.form
-    name = form.required("name")
+    name = _form_name(page)
     given = form.with_prefix("set.") | form.assignments("other_settings")
     config = {key: value for key, value in given.items() if value}
     if form.flag("exists"):
         stored, shown = await _shown_config(page, name)
+        require_unchanged(form, stored, f"The connector {name}")
         for key, text in shown.items():
             # One-line fields drop or escape line breaks.
             if given.get(key) in (text, text.replace("\n", "").replace("\r", ""), text.replace("\n", "\\n").strip()):
@@ -200,12 +222,20 @@ async def _reject_compaction(page: Page, config: Mapping[str, str]) -> None:
             raise Failure("Confirm the compaction", detail, status=409)
 
 
+async def _change_text(page: Page, name: str, config: Mapping[str, str]) -> str:
+    """It has no values, which can be secrets."""
+    stored = await _worker(page).call("GET", "connectors", name, "config")
+    changed = sorted(key for key in stored.keys() | config.keys() if stored.get(key) != config.get(key))
+    return f"Saved the connector {name}, and changed {', '.join(changed) or 'nothing'}."
+
+
 @routes.action("/connect/save")
 def save(page: Page) -> Change:
-    name = page.form.required("name")
+    name = _form_name(page)
 
     async def run() -> str:
         config = await _submitted_config(page)
+        message = await _change_text(page, name, config) if page.form.flag("exists") else f"Created the connector {name}."
         secrets = secrets_of(config, await password_settings(_worker(page), config))
         with hiding(secrets):
             if not page.form.flag("compact"):
@@ -219,7 +249,7 @@ def save(page: Page) -> Change:
             if await _extension(page, "GET", "connectors", name, "status"):
                 break
             await asyncio.sleep(0.25)
-        return f"Saved the connector {name}."
+        return message
 
     return Change(
         command=_command(page, "create", "connector.json", *(["--yes"] if page.form.flag("compact") else [])),
@@ -245,31 +275,80 @@ def control(page: Page) -> Change:
 @routes.action("/connector/delete")
 def delete(page: Page) -> Change:
     name = page.query.required("name")
+    warning = ""
+
+    async def plan() -> Effect:
+        nonlocal warning
+        config = await _worker(page).call("GET", "connectors", name, "config")
+        await _reject_part_of_sql(page, name)
+        with suppress(Failure):
+            warning = kept_slot_warning(name, await _worker(page).call("GET", "connectors", name, "slot"))
+        return Effect(
+            title=f"This stops the tasks of {name}, and deletes its configuration",
+            lines=["Its topics and offsets stay.", *([f"Warning: {warning}"] if warning else ())],
+            verb="Delete connector",
+            basis=config,
+            confirm=name,
+        )
 
     async def run() -> str:
-        slot: dict[str, Any] = {}
-        with suppress(Failure):
-            slot = await _worker(page).call("GET", "connectors", name, "slot")
         await _worker(page).call("DELETE", "connectors", name)
-        warning = kept_slot_warning(name, slot)
         return f"Deleted the connector {name}." + (f" Warning: {warning}" if warning else "")
 
-    return Change(
-        command=_command(page, "delete", name), audit=("DELETE", "CONNECTOR", name), run=run, confirm=name, next_url=page.url("connect")
-    )
+    command = _command(page, "delete", name)
+    return Change(command=command, audit=("DELETE", "CONNECTOR", name), plan=plan, run=run, next_url=page.url("connect"))
+
+
+async def _reject_part_of_sql(page: Page, name: str) -> None:
+    """Raises Failure for the connector of a SQL sink or source, and if the SQL server cannot say whether it is one."""
+    if page.cluster.sql is None:
+        return
+    server = page.access.service("The SQL server", page.cluster.sql)
+    for noun in (noun for noun in ("sink", "source") if f"-{noun}-" in name):
+        body = {"ksql": f"SHOW {noun.upper()}S;"}
+        # ksqlDB lacks the statement.
+        found = await server.call("POST", "ksql", body=body, headers=OWN_CLIENT_HEADERS, accepted=(400,), is_quick=True)
+        for entry in found[0][f"{noun}s"] if isinstance(found, list) else ():
+            if entry["connector"] == name:
+                statement = f"DROP {noun.upper()} {sql_name(entry['name'])};"
+                detail = f"Nothing was deleted, because the {noun} would be incomplete. To delete both, run {statement}"
+                command = command_line("sql", "--server", server.url, "-e", statement)
+                raise Failure(f"This connector belongs to the {noun} {sql_label(entry['name'])}", detail, status=409, command=command)
 
 
 @routes.action("/connector/dlq")
 def resolve(page: Page) -> Change:
-    """Retry or discard one DLQ record, or all."""
-    name, verb, record_id = page.query.required("name"), page.query.choice("verb", ("retry", "discard")), page.form.text("record")
+    """Retry or discard one DLQ record, or all that the effect has listed."""
+    name, verb, record_id = page.query.required("name"), page.query.choice("verb", _DLQ_EFFECTS), page.form.text("record")
+    ids: list[str] = []
+    secrets: list[str] = []
+
+    async def plan() -> Effect:
+        secrets[:] = _secrets(*await _shown_config(page, name))
+        with hiding(secrets):
+            records = await _worker(page).call("GET", "connectors", name, "dlq", is_slow=True)
+        shown_ids = page.form.text("ids") if "reviewed" in page.form else ""
+        if wanted := set(filter(None, (record_id or shown_ids).split(","))):
+            records = [record for record in records if record["id"] in wanted]
+        if not records:
+            raise Failure("The list of dead letters has changed", "Nothing was done. Reload the page.", status=409)
+        ids[:] = [record["id"] for record in records]
+        lines = [_DLQ_EFFECTS[verb]]
+        if unclear_count := sum(bool(record.get("being_tried")) for record in records):
+            lines.append(f"{counted(unclear_count, 'record')} may have been delivered, because a worker stopped during a retry.")
+        return Effect(
+            title=f"This {'retries' if verb == 'retry' else 'discards'} {counted(len(ids), 'dead letter')} of {name}",
+            lines=lines,
+            rows=[f"{record['id']}: {redacted_text(record.get('reason') or 'no reason', secrets)}" for record in records],
+            verb=verb.capitalize(),
+            basis=ids,
+            confirm=name if verb == "discard" else None,
+            fields={"ids": ",".join(ids)},
+        )
 
     async def run() -> str:
-        worker = _worker(page)
-        ids = [record_id] if record_id else [one["id"] for one in await worker.call("GET", "connectors", name, "dlq", is_slow=True)]
-        secrets = _secrets(*await _shown_config(page, name))
         with hiding(secrets):
-            done = await worker.call("POST", "connectors", name, "dlq", verb, body={"ids": ids})
+            done = await _worker(page).call("POST", "connectors", name, "dlq", verb, body={"ids": ids})
         if verb == "discard":
             return f"Discarded {done['discarded']} of {len(ids)} records."
         if done["failed"]:
@@ -279,7 +358,7 @@ def resolve(page: Page) -> Change:
 
     topic = page.form.text("topic") or "TOPIC"
     command = page.command("dlq", verb, topic, record_id or "--all", *option("--owner", name), "--connect", _worker(page).url)
-    return Change(command=command, audit=(verb.upper(), "CONNECTOR", name), run=run, confirm=name if verb == "discard" else None)
+    return Change(command=command, audit=(verb.upper(), "CONNECTOR", name), plan=plan, run=run)
 
 
 @routes.action("/connector/tables")

@@ -1,9 +1,9 @@
-"""Lists, retries and discards the dead letters of workers (`Consumer.process`), and those in share groups' automatic DLQs."""
+"""Lists, retries and discards the dead letters of workers (`Consumer.process`), and of share groups."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from typing import Final
@@ -11,14 +11,14 @@ from typing import Final
 from starlette.responses import Response
 
 from odradek.base.errors import ExplainedError
-from odradek.base.share_dlq_names import is_share_dlq
 from odradek.client import ClientError, ConsumerRecord, TopicPartition
-from odradek.client.dead_letters.core.letter import DeadLetter
+from odradek.client.dead_letters.core.letter import DeadLetter, OwnerKind
 from odradek.client.dead_letters.core.retry_route import GroupTopics, RetryRoute
-from odradek.client.dead_letters.retention import read_expiry
+from odradek.client.dead_letters.retention import read_expiry, visible_settings
 from odradek.console.dead_letters.backlog import LETTER_BYTES_MAX, Backlog, read_backlog
 from odradek.console.dead_letters.counter import COUNT_WAIT_S
 from odradek.console.errors import Failure
+from odradek.console.http.effects import Effect
 from odradek.console.http.page import Change, Page, Routes, command_line
 from odradek.console.pages.topics import described_topic
 from odradek.console.records.values import Decoder, Row
@@ -38,12 +38,11 @@ _CHANGING: Final[set[tuple[str, str]]] = set()
 
 @routes.get("/topic/{topic}/dead-letters")
 async def dead_letter_list(page: Page) -> Response:
-    topic, group_id = await described_topic(page), page.query.required("group")
-    backlog = await read_backlog(page.admin, topic, group_id)
+    group_id = page.query.required("group")
+    backlog = await _backlog(page, group_id)
+    topic = backlog.topic
     # The backlog has marked the records of other groups in its queue, so the counter gets the stored one.
     queue = await read_queue(page.admin, topic, backlog.queue.owner)
-    route = _route(await page.access.monitor.recent(), backlog)
-    targets = sorted({route.target(origin.topic) for origin in _origins(backlog.letters)})
     return page.render(
         "records/dead_letters.html",
         topic=topic,
@@ -52,10 +51,6 @@ async def dead_letter_list(page: Page) -> Response:
         count=await page.access.dead_letters.counter.count(page.admin, topic, queue, wait_s=COUNT_WAIT_S),
         expiry=await read_expiry(page.admin, topic.name),
         rows=await asyncio.to_thread(_rows, Decoder(page.access.registry, "auto"), backlog.letters),
-        targets=targets,
-        other_readers=_other_readers(route, targets),
-        retry_topic=route.retry_topic,
-        is_share_group=is_share_dlq(topic.name),
         show_command=command_line("dlq", "show", topic.name, "--owner", str(queue.owner)),
     )
 
@@ -79,33 +74,65 @@ def _origins(letters: Sequence[DeadLetter]) -> set[TopicPartition]:
     return {TopicPartition(letter.origin.topic, letter.origin.partition) for letter in letters if letter.origin is not None}
 
 
-def _other_readers(route: RetryRoute, targets: Collection[str]) -> list[str]:
-    return sorted(map(group_label, route.other_readers(targets)))
+def _targets(route: RetryRoute, letters: Sequence[DeadLetter]) -> list[str]:
+    return sorted({route.target(origin.topic) for origin in _origins(letters)})
+
+
+async def _backlog(page: Page, group_id: str) -> Backlog:
+    topic, sample = await described_topic(page), await page.access.monitor.recent()
+    return await read_backlog(page.admin, topic, await page.access.dead_letters.owner(page.admin, sample, topic, group_id))
 
 
 @routes.action("/topic/{topic}/dead-letters/retry")
 def retry(page: Page) -> Change:
     group_id = page.query.required("group")
+    agreed_targets: list[str] = []
+
+    async def plan() -> Effect:
+        backlog, letters = await _chosen(page, group_id)
+        title, rows = f"This retries {counted(len(letters), 'dead letter')} of {group_id}", list(map(_row_text, letters))
+        if backlog.queue.owner.kind is OwnerKind.SHARE_GROUP:
+            lines = ["The jobs return to this group's queue, at their original offsets. No other group receives them again."]
+            return Effect(title=title, lines=lines, rows=rows, verb="Retry", basis=_basis(backlog, letters))
+        sample = await page.access.monitor.current()
+        route = _route(sample, backlog)
+        agreed_targets[:] = await _checked_targets(page, sample, route, letters)
+        risks = await _risks(page, route, agreed_targets)
+        lines = [f"The originals are appended to {', '.join(agreed_targets)}, after any newer records of the same key.", *risks]
+        basis = (_basis(backlog, letters), lines)
+        return Effect(title=title, lines=lines, rows=rows, verb="Retry", basis=basis, confirm=group_id if risks else None)
 
     async def run() -> str:
         with _only_change(page, group_id):
+            # Another request may have resolved some of them since the plan.
             backlog, letters = await _chosen(page, group_id)
-            if is_share_dlq(backlog.topic.name):
+            if backlog.queue.owner.kind is OwnerKind.SHARE_GROUP:
                 return await _requeue(page, backlog, letters)
-            sample = await page.access.monitor.current()
-            route = _route(sample, backlog)
-            targets = await _checked_targets(page, sample, route, letters)
+            route = _route(await page.access.monitor.recent(), backlog)
+            if _targets(route, letters) != agreed_targets:
+                raise Failure("The group's topics have changed", "Nothing was retried. Reload the page.", status=409)
             # A user who cannot store the outcome must fail before any record is written.
             await _store(page, backlog)
             await _resend(page, route, backlog, letters)
-        return f"Sent {counted(len(letters), 'record')} to {', '.join(targets)}. A record that fails again returns to this list."
+        return f"Sent {counted(len(letters), 'record')} to {', '.join(agreed_targets)}. A record that fails again returns to this list."
 
-    return Change(command="", audit=("RETRY", "TOPIC", page.request.path_params["topic"]), run=run)
+    return Change(command="", audit=("RETRY", "TOPIC", page.request.path_params["topic"]), plan=plan, run=run)
 
 
 @routes.action("/topic/{topic}/dead-letters/discard")
 def discard(page: Page) -> Change:
     group_id = page.query.required("group")
+
+    async def plan() -> Effect:
+        backlog, letters = await _chosen(page, group_id)
+        return Effect(
+            title=f"This discards {counted(len(letters), 'dead letter')} of {group_id}",
+            lines=["They are never processed. They stay in the topic until odradek dlq purge or its retention deletes them."],
+            rows=list(map(_row_text, letters)),
+            verb="Discard",
+            basis=_basis(backlog, letters),
+            confirm=group_id,
+        )
 
     async def run() -> str:
         with _only_change(page, group_id):
@@ -116,7 +143,31 @@ def discard(page: Page) -> Change:
         await page.access.monitor.current()
         return f"Discarded {counted(len(letters), 'dead letter')}."
 
-    return Change(command="", audit=("DISCARD", "TOPIC", page.request.path_params["topic"]), run=run, confirm=group_id)
+    return Change(command="", audit=("DISCARD", "TOPIC", page.request.path_params["topic"]), plan=plan, run=run)
+
+
+def _row_text(letter: DeadLetter) -> str:
+    return f"{letter.origin or letter.id}: {letter.error}"
+
+
+def _basis(backlog: Backlog, letters: Sequence[DeadLetter]) -> object:
+    return backlog.topic.topic_id, backlog.queue.owner, [letter.id for letter in letters]
+
+
+async def _risks(page: Page, route: RetryRoute, targets: Sequence[str]) -> list[str]:
+    """The consequences for which `odradek dlq retry` needs an option."""
+    risks = []
+    if readers := sorted(map(group_label, route.other_readers(targets))):
+        risks.append(f"Other groups receive the records a second time: {', '.join(readers)}.")
+    for target in targets:
+        settings = await visible_settings(page.admin, target)
+        if settings is None:
+            risks.append(f"If {target} is compacted, the records replace those newer ones.")
+        elif "compact" in (settings.get("cleanup.policy") or ""):
+            risks.append(f"The records replace those newer ones, because {target} is compacted.")
+    if risks and route.retry_topic not in targets:
+        risks.append(f"To avoid that, create the topic {route.retry_topic} and add it to the group's subscription.")
+    return risks
 
 
 @contextmanager
@@ -133,7 +184,7 @@ def _only_change(page: Page, group_id: str) -> Iterator[None]:
 
 async def _chosen(page: Page, group_id: str) -> tuple[Backlog, list[DeadLetter]]:
     ids = set(page.form.required("records").split(","))
-    backlog = await read_backlog(page.admin, await described_topic(page), group_id)
+    backlog = await _backlog(page, group_id)
     letters = [letter for letter in backlog.letters if letter.id in ids]
     if len(letters) < len(ids):
         raise Failure("The list of dead letters has changed", "Nothing was done. Reload the page.", status=409)
@@ -144,16 +195,12 @@ async def _checked_targets(page: Page, sample: Sample, route: RetryRoute, letter
     if any(letter.origin is None for letter in letters):
         raise Failure("A dead letter has no headers with its origin", "Nothing was retried. It can only be discarded.", status=409)
     origins = _origins(letters)
-    targets = sorted({route.target(origin.topic) for origin in origins})
+    targets = _targets(route, letters)
     try:
         route.check(origins, sample.cluster.topics)
         await reject_followed_tables(page.admin, route, targets)
     except ExplainedError as error:
         raise Failure("The dead letters cannot be retried", f"{error.what}; {error.help_line}.", status=409) from error
-    readers = _other_readers(route, targets)
-    if readers and not page.form.flag("repeat"):
-        detail = f"Nothing was retried. Reload the page to confirm this for {', '.join(readers)}."
-        raise Failure("Other groups would receive the records a second time", detail, status=409)
     return targets
 
 

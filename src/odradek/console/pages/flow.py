@@ -26,7 +26,7 @@ SAMPLE_COST_S_MAX: Final = 0.02
 async def data_flow(page: Page) -> Response:
     monitor, topic = page.access.monitor, page.query.text("topic")
     sample = await monitor.recent(SAMPLE_COST_S_MAX)
-    flow = await read_flow(page.access, sample)
+    flow = await read_flow(page.access, sample, page.panel_wait_s)
     graph = Graph(flow.steps)
     nodes = graph.neighborhood(topic) if topic else graph.everything()
     if nodes == [topic] and topic not in sample.cluster.topics:

@@ -19,12 +19,14 @@ from odradek.client.admin.core.offset_plan import ResetTarget, ShiftBy, ToEarlie
 from odradek.console.cluster.rebalances import partitions_text, rebalance_waits
 from odradek.console.cluster.usage import protected_failure, usage_of
 from odradek.console.errors import Failure, failure_of
+from odradek.console.http.effects import Effect, require_unchanged
 from odradek.console.http.fields import INT64_MAX, Fields
 from odradek.console.http.page import Change, Page, Routes, option
 from odradek.console.view.charts import line_chart
 from odradek.console.view.formats import counted, iso_time
 from odradek.health.sample import GroupSample
 from odradek.security.acl import ResourceKind
+from odradek.services.core.own_groups import bookkeeper_of
 
 routes: Final = Routes()
 
@@ -58,7 +60,8 @@ async def _described(page: Page) -> GroupDescription:
 @routes.get("/group")
 async def group_page(page: Page) -> Response:
     group = await _described(page)
-    lags = (await any_type.group_lags(page.admin, [group]))[group.group_id]
+    bookkeeper = None if group.has_members else bookkeeper_of(group.group_id)
+    lags = [] if bookkeeper else (await any_type.group_lags(page.admin, [group]))[group.group_id]
     sample = await page.access.monitor.recent()
     queues = await page.access.dead_letters.queues(page.admin, sample)
     history = page.access.monitor.history.series(lambda one: one.lag_by_group.get(group.group_id, 0))
@@ -72,6 +75,7 @@ async def group_page(page: Page) -> Response:
         dead_letters=[queue for queue in queues if queue.group_id == group.group_id and queue.waiting],
         waits=rebalance_waits(group),
         chart=line_chart({"Lag": history}),
+        bookkeeper=bookkeeper,
         targets=TARGETS,
         partitions_text=partitions_text,
     )
@@ -124,6 +128,7 @@ async def preview_reset(page: Page) -> Response:
         group=group,
         rows=[(one, current.get(one), plan.offsets[one]) for one in partitions[:PREVIEW_ROWS_MAX]],
         plan=plan,
+        positions=_version_of(committed),
         previewed=json.dumps(_reset_command(page)),
         planned=json.dumps([[*partition, offset] for partition, offset in plan.offsets.items()]),
     )
@@ -142,11 +147,11 @@ def reset(page: Page) -> Change:
         # The user can edit the form while the preview is loading. JSON protects line breaks in a group id from the browser.
         if page.form.exact("previewed") != json.dumps(command):
             raise Failure("Preview the reset again", "The form has changed since the preview.")
-        if use := (await usage_of(page.access)).protection(group_id, ResourceKind.GROUP):
-            raise protected_failure(group_id, use, command, "that state matches the present offsets")
+        await _check_changeable(page, command, "that state matches the present offsets")
         group = await _described(page)
         if group.has_members:
             raise Failure(f"The group has {counted(len(group.members), 'member')}", "Stop them first, or they would overwrite the offsets.")
+        require_unchanged(page.form, await _positions(page, group), "The group")
         commit = page.admin.share_groups.set_starts if group.type == SHARE else page.admin.commit_offsets
         errors = [error for error in (await commit(group_id, offsets)).values() if error is not None]
         if errors:
@@ -160,16 +165,45 @@ def reset(page: Page) -> Change:
 def delete(page: Page) -> Change:
     group_id = page.query.required("id")
 
+    command = page.command("group", "delete", group_id)
+
+    async def plan() -> Effect:
+        await _check_changeable(page, command, "that would be lost")
+        group = await _described(page)
+        if group.has_members:
+            raise Failure(f"The group has {counted(len(group.members), 'member')}", "Stop them first.", status=409)
+        lags = (await any_type.group_lags(page.admin, [group]))[group_id]
+        offsets = {str(lag.partition): lag.committed.offset for lag in lags if lag.committed}
+        return Effect(
+            title=f"This deletes the offsets of {group_id} in {counted(len(offsets), 'partition')} permanently",
+            lines=["A consumer that joins it later reads these partitions again or skips to their end, depending on its settings."],
+            rows=[f"{partition} at offset {offset:,}" for partition, offset in offsets.items()],
+            verb="Delete group",
+            basis=offsets,
+            confirm=group_id,
+        )
+
     async def run() -> str:
-        if use := (await usage_of(page.access)).protection(group_id, ResourceKind.GROUP):
-            raise protected_failure(group_id, use, page.command("group", "delete", group_id))
         (await page.admin.delete_groups([group_id])).single()
         return f"Deleted the group {group_id}."
 
-    return Change(
-        command=page.command("group", "delete", group_id),
-        audit=("DELETE", "GROUP", group_id),
-        run=run,
-        confirm=group_id,
-        next_url=page.url("groups"),
-    )
+    return Change(command=command, audit=("DELETE", "GROUP", group_id), plan=plan, run=run, next_url=page.url("groups"))
+
+
+async def _check_changeable(page: Page, command: str, problem: str) -> None:
+    group_id = page.query.required("id")
+    if use := (await usage_of(page.access)).protection(group_id, ResourceKind.GROUP):
+        raise protected_failure(group_id, use, command, problem)
+
+
+async def _positions(page: Page, group: GroupDescription) -> dict[str, int]:
+    """The committed offsets, or the start offsets of a share group."""
+    if group.type == SHARE:
+        committed = (await any_type.share_starts(page.admin, [group.group_id]))[group.group_id]
+    else:
+        committed = (await page.admin.committed_offsets([group.group_id])).single()
+    return _version_of(committed)
+
+
+def _version_of(committed: Mapping[TopicPartition, Any]) -> dict[str, int]:
+    return {str(partition): commit.offset for partition, commit in committed.items() if commit.offset >= 0}

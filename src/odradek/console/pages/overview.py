@@ -18,6 +18,7 @@ from odradek.console.errors import Failure
 from odradek.console.flow.model import Kind
 from odradek.console.flow.reading import Flow, read_flow
 from odradek.console.http.page import Page, Routes, command_line
+from odradek.console.pages.topics import may_create_topics
 from odradek.console.view.charts import line_chart
 from odradek.health.nodes import down_broker_ids
 from odradek.health.sample import Sample
@@ -45,7 +46,7 @@ async def overview(page: Page) -> Response:
     sample, history = await page.access.monitor.recent(), page.access.monitor.history
     topics = sample.cluster.topics
     # The services of a read-only cluster are passive, which is not a problem.
-    reading = asyncio.sleep(0, Flow([], [])) if sample.is_read_only else read_flow(page.access, sample)
+    reading = asyncio.sleep(0, Flow([], [])) if sample.is_read_only else read_flow(page.access, sample, page.panel_wait_s)
     flow, verdict = await asyncio.gather(reading, page.access.verdict(sample))
     problems = verdict.problems
     reported = {problem.subject for problem in problems}
@@ -66,6 +67,7 @@ async def overview(page: Page) -> Response:
         topic_count=len(names),
         user_partition_count=sum(len(topics[name].partitions) for name in names),
         partition_count=sum(len(topic.partitions) for topic in topics.values()),
+        may_create=bool(names) or await may_create_topics(page),
         rates=rates,
         busiest=sorted(names, key=lambda name: (-rates.get(name, 0), -sizes.get(name, 0), name))[:BUSIEST_MAX],
         lagging=sorted((one for one in sample.groups.values() if one.lag is not None), key=lambda one: -(one.lag or 0))[:BUSIEST_MAX],

@@ -61,7 +61,7 @@ async def roles(page: Page) -> Response:
 
 @routes.action("/security/roles/create")
 def create_role(page: Page) -> Change:
-    name = page.form.required("name")
+    name = page.form.name("name")
     role = role_principal(name)
 
     async def run() -> str:
@@ -75,7 +75,7 @@ def create_role(page: Page) -> Change:
 
 @routes.action("/security/roles/assign")
 def assign_role(page: Page) -> Change:
-    name, member_name = page.form.required("name"), page.form.required("member")
+    name, member_name = page.form.required("name"), page.form.name("member")
     role, member = role_principal(name), member_name if ":" in member_name else member_principal(member_name)
     if mistake := principal_mistake(member):
         raise Failure(f"{member_name} would match no client", f"{mistake[0].upper()}{mistake[1:]}.")

@@ -8,13 +8,16 @@ from typing import Final
 from starlette.responses import Response
 
 from odradek.base.error_codes import ErrorCode
+from odradek.base.units import parse_byte_rate, parse_positive_number
 from odradek.client import BrokerError
 from odradek.client.admin.core.credential_calls import ScramMechanism
 from odradek.client.admin.core.quota_calls import QuotaEntity, entity
 from odradek.console.errors import Failure
+from odradek.console.http.effects import require_unchanged
 from odradek.console.http.fields import Fields
 from odradek.console.http.page import Change, Page, Routes, option
 from odradek.console.pages.roles import role_failures
+from odradek.health.sample import optional
 from odradek.security.acl import (
     CLUSTER_NAME,
     WILDCARD,
@@ -26,11 +29,12 @@ from odradek.security.acl import (
     ResourceKind,
     principal_mistake,
 )
-from odradek.security.authorizer import Authorizer, Reason
+from odradek.security.authorizer import Authorizer, Reason, Verdict
 from odradek.security.escalation import RISK, escalated_principals, remedy
 from odradek.security.role_changes import require_role
 from odradek.security.roles import NO_GROUPS, Memberships, is_membership, is_role
 from odradek.security.sentences import action, reason_for, sentence, thing, who
+from odradek.services.cluster_permissions import allows_on_cluster
 
 routes: Final = Routes()
 
@@ -71,7 +75,8 @@ async def users(page: Page) -> Response:
 
 @routes.action("/security/users/save")
 def save_user(page: Page) -> Change:
-    name, is_new = page.form.required("name"), not page.form.flag("exists")
+    is_new = not page.form.flag("exists")
+    name = page.form.name("name") if is_new else page.form.required("name")
 
     async def run() -> str:
         existing = (await page.admin.users.list()).get(name)
@@ -117,6 +122,8 @@ async def acls(page: Page) -> Response:
     wanted = page.query.text("q").lower()
     permissions = (acl for acl in entries if not is_membership(acl))
     matching = [one for one in permissions if wanted in one.principal.lower() or wanted in one.name.lower()]
+    if principal := page.query.exact("of"):
+        matching = [acl for acl in matching if acl.principal == principal]
     shown = page.sliced(sorted(matching, key=lambda one: (one.principal, one.resource, one.name, one.operation, one.permission)))
     return page.render(
         "security/acls.html",
@@ -125,7 +132,7 @@ async def acls(page: Page) -> Response:
         values_of=_values_of,
         resources=list(RESOURCES),
         operations=list(OPERATIONS),
-        test=_test(page, entries) if page.query.text("principal") else None,
+        test=await _test(page, entries) if "principal" in page.query else None,
     )
 
 
@@ -151,11 +158,13 @@ def _values_of(acl: Acl) -> dict[str, str]:
     }
 
 
-def _acl_of(fields: Fields) -> Acl:
-    principal, kind = fields.required("principal"), RESOURCES[fields.choice("resource", RESOURCES)]
+def _acl_of(fields: Fields, *, is_typed: bool = True) -> Acl:
+    """The names of an existing ACL keep their spaces."""
+    read = fields.name if is_typed else fields.required
+    principal, kind = read("principal"), RESOURCES[fields.choice("resource", RESOURCES)]
     return Acl(
         resource=kind,
-        name=CLUSTER_NAME if kind is ResourceKind.CLUSTER and not fields.exact("name") else fields.required("name"),
+        name=CLUSTER_NAME if kind is ResourceKind.CLUSTER and not fields.text("name") else read("name"),
         pattern=PatternType[fields.choice("pattern", ("literal", "prefixed")).upper()],
         principal=principal if ":" in principal else f"User:{principal}",
         host=fields.text("host", WILDCARD),
@@ -178,9 +187,12 @@ def _acl_command(page: Page, verb: str, acl: Acl) -> str:
     return page.command("acl", verb, *words)
 
 
-def _test(page: Page, entries: Sequence[Acl]) -> tuple[str, str, str, str]:
+async def _test(page: Page, entries: Sequence[Acl]) -> tuple[str, str, str, str]:
     """The tone, title, explanation and command line of "can this user do that?"."""
-    asked = _acl_of(page.query)
+    try:
+        asked = _acl_of(page.query)
+    except Failure as failure:
+        return "warn", failure.title, failure.detail, ""
     authorizer = Authorizer(entries)
     verdict = authorizer.verdict(asked.principal, asked.host, asked.operation, asked.resource, asked.name)
     if verdict.entry is not None:
@@ -193,7 +205,31 @@ def _test(page: Page, entries: Sequence[Acl]) -> tuple[str, str, str, str]:
     command = _acl_command(page, "test", asked)
     if verdict.is_allowed:
         return "good", f"Yes, {who(asked.principal)} can {what}", why, command
-    return "bad", f"No, {who(asked.principal)} cannot {what}", f"{why} Super users bypass ACLs, and brokers do not report them.", command
+    if asked.principal == page.access.principal and await _bypasses_acls(page, authorizer, asked):
+        why = "No ACL allows it, but the brokers do. You are a super user, have a group's ACL, or allow.everyone.if.no.acl.found is set."
+        return "good", f"Yes, {who(asked.principal)} can {what}", why, command
+    title = f"No, {who(asked.principal)} cannot {what}, except as a super user"
+    return "bad", title, f"{why} Brokers do not report their super users.", command
+
+
+async def _bypasses_acls(page: Page, authorizer: Authorizer, asked: Acl) -> bool:
+    """Brokers report what the signed-in user may do with a topic or the cluster. For other resources, the cluster shows a super user."""
+    if asked.resource is ResourceKind.CLUSTER:
+        return bool(await allows_on_cluster(page.admin, asked.operation))
+    if asked.resource is ResourceKind.TOPIC:
+        operations = await optional(page.admin.acls.topic_operations([asked.name])) or {}
+        if reported := operations.get(asked.name):
+            return asked.operation in reported
+    on_cluster = authorizer.verdict(asked.principal, asked.host, AclOperation.CLUSTER_ACTION, ResourceKind.CLUSTER, CLUSTER_NAME)
+    if on_cluster.is_allowed or not await allows_on_cluster(page.admin, AclOperation.CLUSTER_ACTION):
+        return False
+    # While no ACL names the cluster, allow.everyone.if.no.acl.found would look the same, but it would not override an ACL.
+    on_resource = authorizer.verdict(asked.principal, asked.host, asked.operation, asked.resource, asked.name)
+    return _has_acls(on_cluster) or not _has_acls(on_resource)
+
+
+def _has_acls(verdict: Verdict) -> bool:
+    return verdict.entry is not None or verdict.reason is Reason.NONE_ALLOWS
 
 
 @routes.action("/security/acls/create")
@@ -214,7 +250,7 @@ def create_acl(page: Page) -> Change:
 
 @routes.action("/security/acls/delete")
 def delete_acl(page: Page) -> Change:
-    acl = _acl_of(page.form)
+    acl = _acl_of(page.form, is_typed=False)
 
     async def run() -> str:
         exact = AclFilter(
@@ -245,25 +281,35 @@ async def quotas(page: Page) -> Response:
 
 
 def _entity_of(form: Fields) -> tuple[QuotaEntity, list[str]]:
-    """The entity of a quota, and its command line options."""
-    names = {kind: name for kind in ENTITY_TYPES if (name := form.exact(kind))}
+    """The entity of a quota, and its command line options. The names of an existing quota keep their spaces."""
+    read = form.exact if form.text("version") else form.text
+    names = {kind: name for kind in ENTITY_TYPES if (name := read(kind))}
     if not names and not form.is_draft:
         raise Failure("Enter a user, a client ID or an IP address")
     found = entity(**{kind.replace("-", "_"): None if name == WILDCARD else name for kind, name in names.items()})
     return found, [word for kind, name in names.items() for word in option(f"--{kind}", name)]
 
 
+def _entity_text(target: QuotaEntity) -> str:
+    return " and ".join(f"the default {kind}" if name is None else f"the {kind} {name}" for kind, name in target)
+
+
+async def _require_unchanged_quota(page: Page, target: QuotaEntity, name: str) -> None:
+    require_unchanged(page.form, (await page.admin.quotas.list()).get(target, {}).get(name), "The quota")
+
+
 @routes.action("/security/quotas/set")
 def set_quota(page: Page) -> Change:
-    (target, words), name, text = _entity_of(page.form), page.form.choice("quota", QUOTAS), page.form.required("limit")
+    (target, words), name, text = _entity_of(page.form), page.form.choice("quota", QUOTAS), page.form.name("limit")
 
     async def run() -> str:
         try:
-            limit = float(text)
-        except ValueError:
-            raise Failure("The limit is not a number") from None
+            limit = parse_byte_rate(text) if name.endswith("_byte_rate") else parse_positive_number(text)
+        except ValueError as error:
+            raise Failure("The limit is invalid", f"{error}.") from None
+        await _require_unchanged_quota(page, target, name)
         (await page.admin.quotas.alter({target: {name: limit}})).single()
-        return f"Set {name} to {text}."
+        return f"Set {name} of {_entity_text(target)} to {limit:,}."
 
     return Change(
         command=page.command("quota", "set", *words, *option(f"--{name.replace('_', '-')}", text)),
@@ -277,8 +323,9 @@ def remove_quota(page: Page) -> Change:
     (target, words), name = _entity_of(page.form), page.form.choice("quota", QUOTAS)
 
     async def run() -> str:
+        await _require_unchanged_quota(page, target, name)
         (await page.admin.quotas.alter({target: {name: None}})).single()
-        return f"Removed {name}."
+        return f"Removed {name} of {_entity_text(target)}."
 
     return Change(
         command=page.command("quota", "remove", *words, f"--{name.replace('_', '-')}"),

@@ -1,4 +1,4 @@
-"""The list of topics, a topic's partitions, consumers and configuration, and the actions that change topics."""
+"""The list of topics, and a topic's partitions, consumers and configuration."""
 
 from __future__ import annotations
 
@@ -12,28 +12,24 @@ from starlette.responses import Response
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
-from odradek.client import BrokerError, NewTopic, TopicPartition
+from odradek.client import AclOperation, BrokerError, TopicPartition
 from odradek.client.connection.core.cluster import NO_LEADER, TopicDescription
 from odradek.config.topic.settings import KEY_SCHEMA_VALIDATION, VALUE_SCHEMA_VALIDATION
 from odradek.config.topic.table import TOPIC_SETTINGS
 from odradek.console.cluster.platform_topics import platform_topics
-from odradek.console.cluster.usage import protected_failure, usage_of
+from odradek.console.cluster.usage import usage_of
 from odradek.console.errors import Failure
-from odradek.console.http.page import Change, Page, Routes, option
+from odradek.console.http.page import Page, Routes
 from odradek.console.view.charts import line_chart
-from odradek.console.view.formats import counted
 from odradek.health.sample import optional
 from odradek.protocol.tracing import REJECTIONS_RESOURCE
-from odradek.services.core.usage import LIFETIME_SETTINGS
+from odradek.services.cluster_permissions import allows_on_cluster
 from odradek.toolkit.tracing.calls import TopicBrokers
-from odradek.web.service_topics import alteration_problem
 
 routes: Final = Routes()
 
 OFFSETS_TIMEOUT_S: Final = 3
 PARTITIONS_PER_PAGE: Final = 100
-# How long to wait for the brokers to learn of a change, so that the next page shows it.
-PROPAGATION_S: Final = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,8 +82,18 @@ async def topic_list(page: Page) -> Response:
     for partition, start in starts.items():
         counts[partition.topic] = counts.get(partition.topic, 0) + max(0, sample.ends[partition] - start)
     return page.render(
-        "topics/list.html", topics=shown, counts=counts, settings=settings.done if settings else {}, hidden=len(matching) - len(listed)
+        "topics/list.html",
+        topics=shown,
+        counts=counts,
+        settings=settings.done if settings else {},
+        hidden=len(matching) - len(listed),
+        may_create=bool(listed) or await may_create_topics(page),
     )
+
+
+async def may_create_topics(page: Page) -> bool:
+    """Whether the user may create a topic of any name."""
+    return await allows_on_cluster(page.admin, AclOperation.CREATE) is not False
 
 
 async def described_topic(page: Page) -> TopicDescription:
@@ -124,8 +130,8 @@ async def partitions(page: Page) -> Response:
 async def consumers(page: Page) -> Response:
     topic, sample = await described_topic(page), await page.access.monitor.recent()
     groups = [group for group in sample.groups.values() if topic.name in group.lag_by_topic]
-    usage = await optional(usage_of(page.access))
-    purposes = sorted({use.purpose for use in usage.of(topic.name)}) if usage else []
+    usage = await page.panel("the services", usage_of(page.access, is_complete=True))
+    purposes = usage if isinstance(usage, Failure) else sorted({use.purpose for use in usage.of(topic.name)})
     return page.render("topics/consumers.html", topic=topic, groups=page.sliced(groups), purposes=purposes)
 
 
@@ -163,117 +169,3 @@ async def validation(page: Page) -> Response:
         unsupported=sorted(brokers.unsupported_ids),
         missing=sorted(ids - brokers.unsupported_ids - found.keys()),
     )
-
-
-@routes.action("/topics/create")
-def create(page: Page) -> Change:
-    form = page.form
-    name = form.required("name").strip()
-    count, factor = form.integer("partitions", 1), form.integer("replication_factor", 1, 2**15 - 1)
-    settings = {key: value for key, value in form.with_prefix("set.").items() if value} | form.assignments("settings")
-
-    async def run() -> str:
-        new = NewTopic(partition_count=count or -1, replication_factor=factor or -1, settings=settings)
-        (await page.admin.create_topics({name: new})).single()
-        await _propagated(page, name, lambda topic: bool(topic.partitions))
-        return f"Created the topic {name}."
-
-    words = [*option("--partitions", count), *option("--replication-factor", factor), *_set_options(settings)]
-    return Change(
-        command=page.command("topic", "create", name, *words),
-        audit=("CREATE", "TOPIC", name),
-        run=run,
-        next_url=page.url("topic", name, "records"),
-    )
-
-
-@routes.action("/topic/{topic}/configure")
-def configure(page: Page) -> Change:
-    name, setting = page.request.path_params["topic"], page.form.required("setting").strip()
-    value = None if page.form.flag("revert") else page.form.text("value")
-    words = ["--unset", setting] if value is None else _set_options({setting: value})
-    command = page.command("topic", "alter", name, *words)
-
-    async def run() -> str:
-        if setting in LIFETIME_SETTINGS:
-            await _check_alteration(page, name, command, settings={setting: value})
-        (await page.admin.alter_topic_settings([name], {setting: value})).single()
-        return f"Reverted {setting} of {name} to the default." if value is None else f"Set {setting} of {name}."
-
-    return Change(command=command, audit=("ALTER_CONFIGS", "TOPIC", name), run=run)
-
-
-@routes.action("/topic/{topic}/grow")
-def grow(page: Page) -> Change:
-    name, count = page.request.path_params["topic"], page.form.required_integer("partitions", 1)
-    command = page.command("topic", "grow", name, count)
-
-    async def run() -> str:
-        await _check_alteration(page, name, command, settings={}, partitions=count)
-        (await page.admin.add_partitions({name: count})).single()
-        await _propagated(page, name, lambda topic: len(topic.partitions) >= count)
-        return f"{name} now has {counted(count, 'partition')}."
-
-    return Change(command=command, audit=("ALTER", "TOPIC", name), run=run)
-
-
-@routes.action("/topic/{topic}/truncate")
-def truncate(page: Page) -> Change:
-    name, index = page.request.path_params["topic"], page.form.integer("partition")
-    before = None if index is None else page.form.integer("before_offset", 0, 2**63 - 1)
-    target = name if index is None else f"{name}:{index}"
-    command = page.command("topic", "truncate", target, *option("--before", before))
-
-    async def run() -> str:
-        topic = await described_topic(page)
-        await _check_removal(page, name, command)
-        if index is not None and index not in topic.partitions:
-            raise Failure(f"{name} has no partition {index}")
-        indexes = topic.partitions if index is None else [index]
-        outcomes = await page.admin.delete_records({TopicPartition(name, one): -1 if before is None else before for one in indexes})
-        if outcomes.done and outcomes.refused:
-            reason = next(iter(outcomes.refused.values()))
-            raise Failure(f"Only {len(outcomes.done)} of {len(indexes)} partitions were truncated", str(reason))
-        outcomes.all()
-        return f"Truncated {counted(len(indexes), 'partition')} of {name}."
-
-    if index is None and page.form.text("before_offset"):
-        raise Failure("An offset needs a partition")
-    return Change(command=command, audit=("DELETE_RECORDS", "TOPIC", name), run=run, confirm=name)
-
-
-@routes.action("/topic/{topic}/delete")
-def delete(page: Page) -> Change:
-    name = page.request.path_params["topic"]
-    command = page.command("topic", "delete", name)
-
-    async def run() -> str:
-        await _check_removal(page, name, command)
-        (await page.admin.delete_topics([name])).single()
-        await _propagated(page, name, lambda topic: not topic.partitions)
-        return f"Deleted the topic {name}."
-
-    return Change(command=command, audit=("DELETE", "TOPIC", name), run=run, confirm=name, next_url=page.url("topics"))
-
-
-async def _check_removal(page: Page, name: str, command: str) -> None:
-    if use := (await usage_of(page.access, [name])).protection(name):
-        raise protected_failure(name, use, command)
-
-
-async def _check_alteration(page: Page, name: str, command: str, settings: Mapping[str, str | None], partitions: int | None = None) -> None:
-    use = (await usage_of(page.access, [name])).protection(name)
-    if use is not None and (problem := await alteration_problem(page.admin, name, use, partitions, settings)):
-        raise protected_failure(name, use, command, problem)
-
-
-def _set_options(settings: Mapping[str, str]) -> list[str]:
-    return [word for name, value in settings.items() for word in ("--set", f"{name}={value}")]
-
-
-async def _propagated(page: Page, name: str, is_visible: Callable[[TopicDescription], bool]) -> None:
-    for _ in range(PROPAGATION_S * 10):
-        found = await optional(page.access.admin.describe_topics([name]))
-        if found is None or found.topics[name].error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED or is_visible(found.topics[name]):
-            return
-        await asyncio.sleep(0.1)

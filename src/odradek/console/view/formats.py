@@ -7,6 +7,8 @@ from datetime import UTC, datetime
 from typing import Final
 
 from odradek.base.name_lists import counted as counted
+from odradek.base.units import bytes_text
+from odradek.config.topic.setting_units import in_words
 from odradek.toolkit.display.shown_data import compact_json
 
 MISSING: Final = "–"
@@ -31,13 +33,7 @@ def compact(value: float | None) -> str:
 
 
 def size(value: float | None) -> str:
-    if value is None:
-        return MISSING
-    for unit in ("B", "kB", "MB", "GB", "TB"):
-        if value < 999.5:
-            return f"{value:.3g} {unit}"
-        value /= 1_000
-    return f"{value:,.1f} PB"
+    return MISSING if value is None else bytes_text(round(value))
 
 
 def duration(milliseconds: float | None) -> str:
@@ -71,11 +67,17 @@ def visible(text: str) -> str:
 
 def setting_hint(name: str, value: str | None) -> str:
     """A readable form of a setting in milliseconds or bytes, or an empty string."""
-    if value is None or not name.endswith((".ms", ".bytes")) or not re.fullmatch(r"-1|[0-9]{4,19}", value):
-        return ""
-    if value == "-1" or int(value) >= 2**63 - 1:
-        return "unlimited"
-    return duration(int(value)) if name.endswith(".ms") else size(int(value))
+    words = in_words(name, value or "")
+    return "" if words == value else words
+
+
+def sentence(phrase: str) -> str:
+    return f"{phrase[:1].upper()}{phrase[1:]}."
+
+
+def exact_name(name: str) -> str:
+    """A name in quotes if it has spaces around it, which a page would not show."""
+    return visible(name if name == name.strip() else f'"{name}"')
 
 
 def as_text(data: object) -> str:

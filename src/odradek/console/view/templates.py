@@ -12,7 +12,9 @@ from odradek.console.errors import Failure
 from odradek.console.http.effects import fingerprint
 from odradek.console.view import formats
 from odradek.console.view.highlighting import highlighted_json
+from odradek.health.connectors import connector_condition
 from odradek.health.group_names import group_label, is_internal_topic
+from odradek.health.relations import relation_condition
 from odradek.sql.language.syntax.sql_names import sql_name, sql_relation
 
 _ENVIRONMENT: Final = Environment(
@@ -37,11 +39,14 @@ _ENVIRONMENT.filters.update(
     json=highlighted_json,
     fingerprint=fingerprint,
     group_label=group_label,
+    connector_condition=connector_condition,
+    relation_condition=relation_condition,
+    exact_name=formats.exact_name,
     sql_label=sql_label,
     sql_name=sql_name,
     sql_relation=sql_relation,
 )
-_ENVIRONMENT.tests.update(internal_topic=is_internal_topic, failure=lambda value: isinstance(value, Failure))
+_ENVIRONMENT.tests.update(internal_topic=is_internal_topic, failure=lambda value: type(value) is Failure)
 
 
 def render(template: str, values: Mapping[str, object]) -> str:

@@ -9,6 +9,7 @@ from enum import StrEnum
 from typing import Any, Final, final
 
 from odradek.security.acl import AclOperation, ResourceKind
+from odradek.services.core.own_groups import bookkeeper_of
 
 USAGE_PATH: Final = "/v1/usage"
 POLICY: Final = "cleanup.policy"
@@ -152,6 +153,8 @@ class Usage:
     def protection(self, name: str, kind: ResourceKind = ResourceKind.TOPIC) -> Use | None:
         """The strongest reason why a topic or group must not be deleted or truncated."""
         protected = [use for use in self.of(name, kind) if use.is_protected]
+        if kind is ResourceKind.GROUP and (user := bookkeeper_of(name)):
+            protected.append(Use(kind=kind, name=name, role=Role.STATE, user=user))
         return min(protected, key=lambda use: _PROTECTED.index(use.role), default=None)
 
     def internal_use(self, topic: str) -> Use | None:

@@ -1,0 +1,192 @@
+"""A change shows its effect first, applies to what was shown, and runs once."""
+
+import asyncio
+import re
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from odradek.cli.main import main
+from odradek.client import AcknowledgeType, NewTopic
+from odradek.client.blocking import Admin, ShareConsumer
+from odradek.console.errors import Failure
+from odradek.console.http.fields import Fields
+from odradek.console.pages import connect
+from odradek.testing import Kafka
+from tests.connect.worker_server import WorkerServer
+from tests.console.core_pages import write
+from tests.console.harness import Session, agreement, console
+from tests.console.test_over_http import exported, read_by, write_dead_letters
+from tests.support.polling import wait_until
+from tests.support.shared_broker import NO_RETENTION
+
+
+@pytest.fixture(scope="module")
+def kafka():
+    with Kafka(NO_RETENTION) as kafka:
+        yield kafka
+
+
+@pytest.fixture(scope="module")
+def session(kafka, tmp_path_factory):
+    with (
+        WorkerServer(kafka.bootstrap) as worker,
+        console(tmp_path_factory.mktemp("home"), "-b", kafka.bootstrap, "--connect", worker.url) as url,
+    ):
+        session = Session(f"{url}/c/local/")
+        with closing(session.client):
+            yield session
+
+
+def setting(kafka, topic, name):
+    with Admin(kafka.bootstrap) as admin:
+        return admin.topic_settings([topic]).single()[name].value
+
+
+def create_compacted(kafka, topic):
+    with Admin(kafka.bootstrap) as admin:
+        admin.create_topics({topic: NewTopic(settings={"cleanup.policy": "compact"})}).all()
+    write(kafka.bootstrap, topic, ["a", "b"])
+
+
+def test_short_retention_shows_the_records_that_it_deletes_as_the_command_does(kafka, session, capsys):
+    write(kafka.bootstrap, "history", ["a", "b", "c"], timestamp_ms=1_000)
+    before = setting(kafka, "history", "retention.ms")
+    fields = {"setting": "retention.ms", "value": "7"}
+
+    effect = session.post("topic/history/configure", fields)
+    unconfirmed = session.post("topic/history/configure", fields | agreement(effect) | {"confirm": ""})
+    other_value = session.post("topic/history/configure", fields | agreement(effect) | {"value": "8"})
+    assert main(["topic", "alter", "history", "--set", "retention.ms=1d", "--dry-run", "-b", kafka.bootstrap]) == 0
+
+    assert [effect.status_code, unconfirmed.status_code, other_value.status_code] == [428, 400, 409]
+    assert "to 7 milliseconds" in effect.text
+    assert "Deletes up to 3 of 3 records" in effect.text
+    assert "deletes up to 3 of 3 records" in capsys.readouterr().err
+    assert setting(kafka, "history", "retention.ms") == before
+
+
+@pytest.mark.parametrize(
+    ("name", "typed", "stored", "words"),
+    [("retention.ms", "7d", "604800000", "7 days"), ("retention.bytes", "1GiB", "1073741824", "1.0 GiB")],
+)
+def test_units_are_read_and_shown(kafka, session, name, typed, stored, words):
+    write(kafka.bootstrap, "units", [])
+
+    assert f"to {words}." in session.agree("topic/units/configure", {"setting": name, "value": typed}).json()["message"]
+    wait_until(lambda: setting(kafka, "units", name) == stored)
+    assert "is invalid" in session.post("topic/units/configure", {"setting": name, "value": "7 apples"}).text
+
+
+def test_compacted_topic_asks_before_retention_applies_and_explains_truncation(kafka, session):
+    create_compacted(kafka, "prices")
+
+    assert "no longer kept" in session.post("topic/prices/configure", {"setting": "cleanup.policy", "value": "delete"}).text
+    assert "compacted topic cannot be truncated" in session.post("topic/prices/truncate").text
+
+
+def test_truncation_keeps_the_records_that_arrive_after_its_effect(kafka, session):
+    write(kafka.bootstrap, "arriving", ["a", "b"])
+    effect = session.post("topic/arriving/truncate")
+    write(kafka.bootstrap, "arriving", ["later"])
+
+    session.post("topic/arriving/truncate", agreement(effect)).raise_for_status()
+
+    assert "up to 2 records" in effect.text
+    assert [record["value"] for record in exported(session, "arriving")] == ["later"]
+
+
+def test_deletion_does_not_apply_to_a_recreated_topic(kafka, session):
+    write(kafka.bootstrap, "reborn", ["a"])
+    effect = session.post("topic/reborn/delete")
+    session.agree("topic/reborn/delete").raise_for_status()
+    write(kafka.bootstrap, "reborn", ["b"])
+
+    assert session.post("topic/reborn/delete", agreement(effect)).status_code == 409
+
+
+def test_repeated_submission_runs_once(kafka, session):
+    write(kafka.bootstrap, "clicked", [])
+
+    def produce(_):
+        return session.post("topic/clicked/produce", {"value": "a"}, **{"x-submission": "same"}).json()["message"]
+
+    with ThreadPoolExecutor(3) as threads:
+        messages = {*threads.map(produce, range(3)), produce(None)}
+
+    assert (len(messages), len(exported(session, "clicked"))) == (1, 1)
+    assert session.post("topic/clicked/produce", {"value": "a"}, **{"x-submission": ""}).status_code == 400
+
+
+def test_second_editor_of_a_connector_is_told(kafka, session, tmp_path):
+    write(kafka.bootstrap, "edited", [])
+    fields = {"name": "out ", "plugin": "FileStreamSink", "set.topics": "edited", "set.file": str(tmp_path / "a")}
+    assert session.post("connect/save", fields).json()["message"] == "Created the connector out."
+    version = re.search(r'name="version" value="(\w+)"', session.client.get("connect/edit?name=out").text)[1]
+    fields |= {"name": "out", "exists": "1", "version": version}
+
+    first = session.post("connect/save", fields | {"set.file": str(tmp_path / "b")})
+    second = session.post("connect/save", fields | {"set.tasks.max": "2"})
+
+    assert first.json()["message"] == "Saved the connector out, and changed file."
+    assert (second.status_code, "has changed since" in second.text) == (409, True)
+    assert session.client.get("connector?name=out").status_code == session.client.get("connect").status_code == 200
+    session.agree("connector/delete?name=out").raise_for_status()
+
+
+def test_connector_of_a_sql_sink_is_not_deleted():
+    page = Mock(query=Fields([("name", "copy-sink-7")]))
+    service = page.access.service.return_value
+    service.url = "http://sql"
+    service.call = AsyncMock(side_effect=[{}, [{"sinks": [{"name": "COPY", "connector": "copy-sink-7"}]}]])
+
+    with pytest.raises(Failure, match=r"(?i)DROP SINK .?copy"):
+        asyncio.run(connect.delete(page).plan())
+
+
+def test_group_of_resolved_dead_letters_has_no_lag_and_is_protected(kafka, session, capsys):
+    write_dead_letters(kafka, "bills", ["biller"] * 1_100)
+    session.agree("topic/bills.dead/dead-letters/discard?group=biller", {"records": "0:0"}).raise_for_status()
+    own = "biller.dead-letters"
+
+    main(["status", "-o", "json", "--timeout", "30s", "-b", kafka.bootstrap])
+    assert own not in capsys.readouterr().out
+    assert own not in session.client.get("").text
+    assert "belongs to the platform" in session.client.get(f"group?id={own}").text
+    assert session.post(f"group/delete?id={own}").status_code == 409
+    assert main(["group", "delete", own, "--yes", "-b", kafka.bootstrap]) == 1
+    assert "discarded dead letters of biller" in capsys.readouterr().err
+
+
+def test_group_is_not_deleted_after_it_has_committed_more(kafka, session):
+    read_by(kafka, "returning", "first")
+    effect = session.post("group/delete?id=returning")
+    read_by(kafka, "returning", "second")
+
+    assert "first-0 at offset 0" in effect.text
+    assert session.post("group/delete?id=returning", agreement(effect)).status_code == 409
+
+
+def test_dead_letters_of_a_share_group_in_its_chosen_topic_are_retried_and_discarded(kafka, session):
+    write(kafka.bootstrap, "crates", ["a", "b"])
+    with Admin(kafka.bootstrap) as admin:
+        admin.create_topics({"dlq.crates": NewTopic(settings={"errors.deadletterqueue.group.enable": "true"})}).all()
+    option = "errors.deadletterqueue.topic.name=dlq.crates"
+    assert main(["config", "alter", "--group", "loaders", "--set", option, "--yes", "-b", kafka.bootstrap]) == 0
+    with ShareConsumer(kafka.bootstrap, group_id="loaders") as consumer:
+        consumer.subscribe("crates")
+        rejected_count = 0
+        while rejected_count < 2:
+            for job in consumer.poll(timeout_s=60):
+                consumer.acknowledge(job, AcknowledgeType.REJECT)
+                rejected_count += 1
+        wait_until(lambda: "loaders has 2 dead letters" in session.client.get("").text)
+        path = "topic/dlq.crates/dead-letters"
+
+        session.agree(f"{path}/discard?group=loaders", {"records": "0:0"}).raise_for_status()
+        session.agree(f"{path}/retry?group=loaders", {"records": "0:1"}).raise_for_status()
+
+        assert len(consumer.poll(timeout_s=60)) == 1
+        assert "No dead letters are waiting" in session.client.get(f"{path}?group=loaders").text
