@@ -3,6 +3,7 @@
 import json
 import os
 import random
+import secrets
 import ssl
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
@@ -88,6 +89,7 @@ class Platform:
             load_csrf_token()
             client.post("sign-in", json=list(zip(("user", "password"), login(user), strict=True))).raise_for_status()
             load_csrf_token()
+            client.event_hooks["request"].append(lambda request: request.headers.update({"x-submission": secrets.token_hex(8)}))
             yield client
 
     def may_create_connector(self, user, config):

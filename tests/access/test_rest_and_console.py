@@ -6,6 +6,7 @@ The tables below need a row for every route. A row has the operations that Kafka
 import json
 import random
 import re
+import secrets
 import threading
 from contextlib import ExitStack, contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -25,7 +26,7 @@ from odradek.security.acl import OPERATIONS
 from odradek.web.access.settings import AccessSettings
 from tests.access.cluster import acl, login
 from tests.access.test_user_logins import SASL, signed_in
-from tests.console.harness import console, started
+from tests.console.harness import agreement, console, started
 from tests.registry.registry_server import RegistryServer
 from tests.rest.proxy import running
 from tests.sampling import random_seed
@@ -276,20 +277,29 @@ def send(site, client, name, row, body):
     """Return whether the request succeeded, and the response. A live stream is read up to its first result."""
     method, path = row.replace("WORK", name).replace("QUERY", site.query_id).replace(":int", "").split()
     path = path.format(topic=name, group=name, name="one", partition=0, cluster=site.cluster_id, broker_id=site.broker_id)
-    body, text = json.loads(json.dumps(body).replace("WORK", name)), ""
+    body = json.loads(json.dumps(body).replace("WORK", name))
     if client is not site.proxy and body is not None:
         if "planned" in body:
             body["previewed"] = json.dumps(client.post(path, json=list(body.items()), headers={"x-draft": "1"}).json()["command"])
         if "plan" in body:
             body["plan"] = "".join(re.findall(r'name="plan" value="(\w+)"', client.get("operations/plan").text))
         body = list(({"confirm": name} | body).items())
-    with client.stream(method, path, json=body) as response:
+    response, text = exchange(client, method, path, body)
+    if response.status_code == 428:
+        response, result = exchange(client, method, path, [*body, *agreement(text).items()])
+        text += result
+    assert response.status_code not in (500, 502), (row, text)
+    return response.is_success and "event: failure" not in text and "event: error" not in text, text
+
+
+def exchange(client, method, path, body):
+    text = ""
+    with client.stream(method, path, json=body, headers={"x-submission": secrets.token_hex(8)}) as response:
         for chunk in response.iter_text():
             text += chunk
             if ("/events" in path and PAYLOAD in text) or ("/live" in path and "event: status" in text):
                 break
-    assert response.status_code not in (500, 502), (row, text)
-    return response.is_success and "event: failure" not in text and "event: error" not in text, text
+    return response, text
 
 
 def client_of(site, table, user):

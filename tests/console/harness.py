@@ -147,12 +147,12 @@ class Session:
         """Submit a form, and agree to the effect that it shows."""
         effect = self.post(path, fields)
         assert effect.status_code == 428, effect.text
-        return self.post(path, dict(fields) | agreement(effect))
+        return self.post(path, dict(fields) | agreement(effect.text))
 
 
 def agreement(effect):
-    """The fields that a browser adds when the user agrees to the effect in this response."""
-    fields = dict(re.findall(r'name="(\w+)" value="([^"]*)"', effect.text))
-    if name := re.search(r"<code>(.*)</code> to confirm", effect.text):
+    """The fields that a browser adds when the user agrees to the effect in this HTML."""
+    fields = dict(re.findall(r'name="(\w+)" value="([^"]*)"', effect))
+    if name := re.search(r"<code>(.*)</code> to confirm", effect):
         fields["confirm"] = name[1]
     return {name: html.unescape(value) for name, value in fields.items()}

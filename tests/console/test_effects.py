@@ -57,8 +57,8 @@ def test_short_retention_shows_the_records_that_it_deletes_as_the_command_does(k
     fields = {"setting": "retention.ms", "value": "7"}
 
     effect = session.post("topic/history/configure", fields)
-    unconfirmed = session.post("topic/history/configure", fields | agreement(effect) | {"confirm": ""})
-    other_value = session.post("topic/history/configure", fields | agreement(effect) | {"value": "8"})
+    unconfirmed = session.post("topic/history/configure", fields | agreement(effect.text) | {"confirm": ""})
+    other_value = session.post("topic/history/configure", fields | agreement(effect.text) | {"value": "8"})
     assert main(["topic", "alter", "history", "--set", "retention.ms=1d", "--dry-run", "-b", kafka.bootstrap]) == 0
 
     assert [effect.status_code, unconfirmed.status_code, other_value.status_code] == [428, 400, 409]
@@ -92,7 +92,7 @@ def test_truncation_keeps_the_records_that_arrive_after_its_effect(kafka, sessio
     effect = session.post("topic/arriving/truncate")
     write(kafka.bootstrap, "arriving", ["later"])
 
-    session.post("topic/arriving/truncate", agreement(effect)).raise_for_status()
+    session.post("topic/arriving/truncate", agreement(effect.text)).raise_for_status()
 
     assert "up to 2 records" in effect.text
     assert [record["value"] for record in exported(session, "arriving")] == ["later"]
@@ -104,7 +104,7 @@ def test_deletion_does_not_apply_to_a_recreated_topic(kafka, session):
     session.agree("topic/reborn/delete").raise_for_status()
     write(kafka.bootstrap, "reborn", ["b"])
 
-    assert session.post("topic/reborn/delete", agreement(effect)).status_code == 409
+    assert session.post("topic/reborn/delete", agreement(effect.text)).status_code == 409
 
 
 def test_repeated_submission_runs_once(kafka, session):
@@ -166,7 +166,7 @@ def test_group_is_not_deleted_after_it_has_committed_more(kafka, session):
     read_by(kafka, "returning", "second")
 
     assert "first-0 at offset 0" in effect.text
-    assert session.post("group/delete?id=returning", agreement(effect)).status_code == 409
+    assert session.post("group/delete?id=returning", agreement(effect.text)).status_code == 409
 
 
 def test_dead_letters_of_a_share_group_in_its_chosen_topic_are_retried_and_discarded(kafka, session):
@@ -174,7 +174,7 @@ def test_dead_letters_of_a_share_group_in_its_chosen_topic_are_retried_and_disca
     with Admin(kafka.bootstrap) as admin:
         admin.create_topics({"dlq.crates": NewTopic(settings={"errors.deadletterqueue.group.enable": "true"})}).all()
     option = "errors.deadletterqueue.topic.name=dlq.crates"
-    assert main(["config", "alter", "--group", "loaders", "--set", option, "--yes", "-b", kafka.bootstrap]) == 0
+    assert main(["config", "alter", "group", "loaders", "--set", option, "--yes", "-b", kafka.bootstrap]) == 0
     with ShareConsumer(kafka.bootstrap, group_id="loaders") as consumer:
         consumer.subscribe("crates")
         rejected_count = 0

@@ -305,7 +305,7 @@ def test_dead_letter_is_retried_once_and_the_others_keep_waiting(kafka, session)
     assert "retries 1 dead letter of mailer" in effect.text
     assert "mails-0@2: ValueError" in effect.text
 
-    statuses = [session.post(retry, fields | agreement(effect)).status_code for _ in range(2)]
+    statuses = [session.post(retry, fields | agreement(effect.text)).status_code for _ in range(2)]
 
     assert statuses == [200, 409]
     (record,) = exported(session, "mails")
@@ -321,7 +321,7 @@ def test_retry_reaches_other_groups_only_with_consent(kafka, session):
 
     assert "does not read fees" in session.post(retry, {"records": "0:0"}).text
     read_by(kafka, "charger", "fees")
-    agreed_alone = agreement(session.post(retry, {"records": "0:0"}))
+    agreed_alone = agreement(session.post(retry, {"records": "0:0"}).text)
     read_by(kafka, "reports", "fees")
     outdated = session.post(retry, {"records": "0:0"} | agreed_alone)
     assert (outdated.status_code, "a second time: reports" in outdated.text) == (409, True)

@@ -15,7 +15,7 @@ from odradek.console.http.sessions import Sessions
 from odradek.console.navigation import AREAS
 from odradek.console.settings import ClusterSettings
 from odradek.web.kafka_credentials import Credentials
-from tests.console.harness import Session, chromium, click, console, done, fill, started, tab
+from tests.console.harness import Session, check_command, chromium, click, console, done, fill, started, tab
 from tests.console.pipeline import until
 from tests.support.odradek_node import free_port
 
@@ -78,7 +78,8 @@ def test_every_action_runs_as_the_signed_in_user(secured):
         assert alice.request.get("topic/payroll/export").status == 403
         alice.goto("topic/public/produce")
         click(alice, "Produce")
-        expect(alice.locator("main .result")).to_contain_text("Your ACLs do not allow this")
+        expect(alice.locator("main .result")).to_contain_text("alice needs the Write permission on the topic public")
+        check_command(alice.locator("main .result code").text_content())
 
         admin.goto("security/acls")
         click(admin, "Delete this ACL of User:alice")
@@ -112,6 +113,33 @@ def test_acl_that_matches_nobody_is_rejected(secured, principal, error):
     response = admin.post("security/acls/create", acl)
 
     assert (response.status_code, error in response.text) == (400, True)
+
+
+def test_acl_test_knows_the_super_user_and_reports_an_empty_name_in_place(secured):
+    admin = signed_in(secured.url, "admin", secured.password)
+
+    def answer(resource, name):
+        query = {"principal": "admin", "operation": "read", "resource": resource, "name": name}
+        return admin.client.get("security/acls", params=query).raise_for_status().text
+
+    assert "Yes, admin can" in answer("topic", "payroll")
+    assert "Yes, admin can" in answer("group", "any")
+    assert "The name is required" in answer("topic", " ")
+
+
+def test_typed_names_are_trimmed_and_a_user_sees_only_its_own_acls(secured):
+    admin = signed_in(secured.url, "admin", secured.password)
+    admin.post("security/users/save", {"name": "bob ", "password": "builder"}).raise_for_status()
+    bob = signed_in(secured.url, "bob", "builder")
+    assert "No topics that you may see" in bob.client.get("topics").text
+    assert "bob needs the Create permission on the topic mine" in bob.post("topics/create", {"name": "mine"}).text
+    for principal in (" bob ", "bob2"):
+        admin.post("security/acls/create", {"principal": principal, "resource": "group", "name": "own "}).raise_for_status()
+    until(lambda: "User:bob2" in admin.client.get("security/acls").text)
+
+    listed = admin.client.get("security/acls?of=User:bob").text
+
+    assert ["<code>own</code>" in listed, "bob2" in listed] == [True, False]
 
 
 def test_role_is_created_assigned_and_deleted(secured):

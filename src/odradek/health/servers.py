@@ -35,13 +35,23 @@ class ServiceKind(NamedTuple):
     start: Sequence[str]
     inspect: Sequence[str]
     url_option: str | None = None
+    # The route that reports the service's Kafka cluster, and the path of its id in the response.
+    identity: tuple[str, Sequence[str | int]] | None = None
 
 
-REGISTRY: Final = ServiceKind("registry", "The schema registry", ("registry",), ("cluster", "status"))
-CONNECT: Final = ServiceKind("connect", "Connect", ("connect", "run"), ("connect", "list"), "--url")
-SQL: Final = ServiceKind("sql", "The SQL server", ("sql", "serve"), ("sql", "-e", "SHOW QUERIES"), "--server")
+REGISTRY: Final = ServiceKind(
+    "registry",
+    "The schema registry",
+    ("registry",),
+    ("cluster", "status"),
+    identity=("/v1/metadata/id", ("scope", "clusters", "kafka-cluster")),
+)
+CONNECT: Final = ServiceKind("connect", "Connect", ("connect", "run"), ("connect", "list"), "--url", ("/", ("kafka_cluster_id",)))
+SQL: Final = ServiceKind(
+    "sql", "The SQL server", ("sql", "serve"), ("sql", "-e", "SHOW QUERIES"), "--server", ("/info", ("KsqlServerInfo", "kafkaClusterId"))
+)
 CONSOLE: Final = ServiceKind("console", "The console", ("console",), ("cluster", "status"))
-REST: Final = ServiceKind("rest", "The REST proxy", ("rest",), ("cluster", "status"))
+REST: Final = ServiceKind("rest", "The REST proxy", ("rest",), ("cluster", "status"), identity=("/v3/clusters", ("data", 0, "cluster_id")))
 STREAMS: Final = ServiceKind("streams", "The Streams instance", ("group", "list", "--lag"), ("group", "list", "--lag"))
 MIRROR: Final = ServiceKind("mirror", "The mirror", ("cluster", "status"), ("cluster", "status"))
 

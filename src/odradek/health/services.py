@@ -3,8 +3,8 @@
     if server := await responding_server(readings, line, CONNECT):      # otherwise `line` says why there is none
         listed = await query(readings, line, CONNECT, server, "/connectors")
 
-A service that nothing configures is looked for at its default address. If it is not there, its state topic shows whether the cluster has
-one at all.
+A service that nothing configures is looked for at its default address. If it is not there, or serves another cluster, its state topic
+shows whether this cluster has one at all.
 """
 
 from __future__ import annotations
@@ -119,9 +119,38 @@ async def _probe(readings: Readings, service: Service, server: Server) -> _Probe
             return _Probe(server, None, str(error) or type(error).__name__)
         if service.is_guessed and not response.body.startswith(b'{"ready":'):
             return _Probe(server, None, "another program has the port")
+        if service.is_guessed and await _serves_other_cluster(readings, service):
+            return _Probe(server, None, "the service of another cluster has the port")
         return _Probe(server, response)
 
     return await readings.once((service.kind.name, server), send)
+
+
+async def _serves_other_cluster(readings: Readings, service: Service) -> bool:
+    """The console names no cluster, so it counts as part of the cluster whose other services have the default ports."""
+    if service.kind.identity is not None:
+        return await _names_other_cluster(readings, service)
+    others = [await readings.once(locate, locate) for kind, locate in readings.locators if kind.identity is not None]
+    return any(await asyncio.gather(*(_names_other_cluster(readings, other) for other in others if other.is_guessed and other.servers)))
+
+
+async def _names_other_cluster(readings: Readings, service: Service) -> bool:
+    """False unless the service and the brokers both report their cluster promptly."""
+    assert service.kind.identity is not None
+    target, path = service.kind.identity
+
+    async def served_id() -> object:
+        try:
+            found = json.loads((await service.servers[0].request(target, timeout_s=readings.timeout_s)).body)
+            for key in path:
+                found = found[key]
+        except OSError, HTTPException, ValueError, LookupError, TypeError:
+            return None
+        return found
+
+    served = await readings.optional(readings.once((service.kind.name, "cluster id"), served_id))
+    metadata = await readings.optional(readings.metadata()) if served else None
+    return metadata is not None and served != metadata[0].cluster_id
 
 
 async def _level_when_missing(readings: Readings, kind: ServiceKind) -> Level:

@@ -6,14 +6,15 @@ import asyncio
 import os
 import signal
 import subprocess
-from collections.abc import AsyncIterator, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Final, final
 
 from odradek.base.own_program import own_program
-from odradek.cli.problems import CommandFailed
+from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.supervisor.address_table import address_table, psql_url
 from odradek.supervisor.client_listener import HOST_DEFAULT, PORT_DEFAULT
 from odradek.supervisor.free_ports import free_node_ports, free_server_port
@@ -46,14 +47,30 @@ class Addresses:
         return address_table(self.bootstrap, {kind: self.url(kind) for kind in self.ports}, self.postgres_url)
 
 
-def choose_addresses(*, free_ports: bool) -> Addresses:
-    """Choose each default port if it is available, and an arbitrary one otherwise."""
-    ports: dict[ServerKind, int] = {}
-    for kind in KINDS:
-        ports[kind] = free_server_port(HOST_DEFAULT, ports.values(), preferred=None if free_ports else kind.port_default)
-    postgres_port = free_server_port(HOST_DEFAULT, ports.values(), preferred=None if free_ports else POSTGRES_PORT_DEFAULT)
-    streams_port = free_server_port(HOST_DEFAULT, [*ports.values(), postgres_port])
-    return Addresses(free_node_ports(1, preferred=None if free_ports else PORT_DEFAULT), ports, postgres_port, streams_port)
+def choose_addresses(named: Mapping[str, int], *, free_ports: bool) -> Addresses:
+    """`named` has the ports of the options, where 0 means any. Each other server gets its default port if that is available.
+
+    Raises:
+        CommandFailed: a named port is in use, or is named twice.
+    """
+    taken = [port for port in named.values() if port]
+    if repeated := [port for port in taken if taken.count(port) > 1]:
+        raise CommandFailed(f"port {repeated[0]} is given for two servers", code=ExitCode.WRONG_USAGE)
+
+    def choose(option: str, default: int, find: Callable[..., int]) -> int:
+        if wanted := named.get(option):
+            if find(preferred=wanted) != wanted:
+                raise CommandFailed(f"port {wanted} is not available", help_line=f"choose another port with --{option}")
+            return wanted
+        is_any = free_ports or option in named or default in taken
+        taken.append(find(preferred=None if is_any else default))
+        return taken[-1]
+
+    server_port = partial(free_server_port, HOST_DEFAULT, taken)
+    node_port = choose("port", PORT_DEFAULT, partial(free_node_ports, 1))
+    ports = {kind: choose(f"{kind.name}-port", kind.port_default, server_port) for kind in KINDS}
+    postgres_port = choose("postgres-port", POSTGRES_PORT_DEFAULT, server_port)
+    return Addresses(node_port, ports, postgres_port, streams_port=server_port())
 
 
 @final

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from odradek.base.structured_log import ROOT_LOGGER_NAME
-from odradek.cli.demo.servers import Addresses, choose_addresses, running_servers
+from odradek.cli.demo.servers import Addresses, running_servers
 from odradek.cli.demo.shop import QUERY, Shop
 from odradek.cli.problems import CommandFailed
 from odradek.supervisor.ready_output import print_line
@@ -21,11 +21,11 @@ from odradek.supervisor.server_kinds import CONSOLE, REGISTRY, SQL
 START_S: Final = 180.0
 
 
-def run_demo(*, rate: int, free_ports: bool) -> int:
+def run_demo(addresses: Addresses, *, rate: int) -> int:
     """Run until SIGINT, SIGTERM or SIGHUP. Returns the exit code."""
     logging.getLogger(ROOT_LOGGER_NAME).setLevel(logging.ERROR)
     with tempfile.TemporaryDirectory(prefix="odradek-demo-") as directory:
-        asyncio.run(_run_until_signal(choose_addresses(free_ports=free_ports), Path(directory), rate))
+        asyncio.run(_run_until_signal(addresses, Path(directory), rate))
     print_line("The demo has stopped, and its data is deleted.")
     return 0
 

@@ -13,6 +13,7 @@ from typing import Any, Final, final
 from odradek.cli.common.chosen_cluster import CONNECT_URL, as_command_failure
 from odradek.cli.connect.client import ENVIRONMENT, ConnectClient
 from odradek.cli.problems import CommandFailed
+from odradek.client.admin.admin_client import AdminClient
 from odradek.client.connection.core.cluster import TopicDescription
 from odradek.client.dead_letters.core.queue import Queue, connector_queue
 
@@ -23,7 +24,8 @@ _DLQ_SETTING: Final = "errors.deadletterqueue.topic.name"
 class Connectors:
     """The worker is contacted on first use. The methods raise CommandFailed."""
 
-    def __init__(self, options: argparse.Namespace) -> None:
+    def __init__(self, admin: AdminClient, options: argparse.Namespace) -> None:
+        self._admin = admin
         self._options = options
         self._is_configured = bool(options.url or os.environ.get(ENVIRONMENT) or options.context_settings.get(CONNECT_URL))
         self._topics: dict[str, str] | None = None
@@ -37,6 +39,8 @@ class Connectors:
         """The DLQ topic of each connector. A cluster need not have Connect, so by default a failure at the default address is a note."""
         if self._topics is None:
             try:
+                if not self._is_configured:
+                    await self._reject_other_cluster()
                 self._topics = await asyncio.to_thread(self._request_topics)
             except CommandFailed as failure:
                 self._topics, self._failure = {}, failure
@@ -46,6 +50,12 @@ class Connectors:
             why = "Connect stores which dead letters of a connector are resolved"
             raise CommandFailed(self._failure.what, why=why, help_line="start it or pass --connect URL; --owner selects another queue")
         return self._topics
+
+    async def _reject_other_cluster(self) -> None:
+        """The worker at the default address can belong to any cluster."""
+        served_id = (await asyncio.to_thread(self._client.ask, "GET")).get("kafka_cluster_id")
+        if served_id != (await self._admin.describe_cluster()).cluster_id:
+            raise CommandFailed("the Connect worker at the default address serves another cluster")
 
     def _request_topics(self) -> dict[str, str]:
         connectors = self._client.ask("GET", "connectors", query="expand=info")

@@ -37,7 +37,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(options: argparse.Namespace) -> int:
     async def report(admin: AdminClient) -> Report:
-        connectors = Connectors(options)
+        connectors = Connectors(admin, options)
         rows: list[Row] = []
         notes: list[str] = []
         failures: list[CommandFailed] = []

@@ -149,4 +149,4 @@ async def start_scan(
     if topic.error_code != ErrorCode.NONE:
         raise BrokerError(topic.error_code, f'topic "{name}" cannot be read')
     ranges = await stored_ranges(admin, topic, options.timeout / 1_000)
-    return TopicScan(admin, options, connectors or Connectors(options), topic, ranges, access)
+    return TopicScan(admin, options, connectors or Connectors(admin, options), topic, ranges, access)

@@ -194,7 +194,7 @@ async def record_detail(page: Page) -> Response:
                 ("value", value, reader.decoder.schema_of(record, is_key=False)),
             ],
             headers=headers,
-            dead_letter=letter if letter.owner.kind is OwnerKind.GROUP and letter.owner.name else None,
+            dead_letter=letter if letter.owner.kind in (OwnerKind.GROUP, OwnerKind.SHARE_GROUP) and letter.owner.name else None,
             traceback=traceback[-TEXT_BYTES_MAX:].decode(errors="replace"),
             views=VIEWS,
             view=page.query.choice("view", VIEWS),

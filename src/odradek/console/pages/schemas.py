@@ -47,7 +47,7 @@ class Version:
 
 async def _call(page: Page, method: str, *path: object, query: str = "", body: object = None, is_optional: bool = False) -> Any:
     """With `is_optional`, something that does not exist is None."""
-    registry = page.access.registry
+    registry = page.access.registry if page.request.method == "GET" else page.access.patient_registry
     if registry is None:
         raise Failure("No schema registry is configured", status=404)
     found = await asyncio.to_thread(registry.ask, method, registry_path(*map(str, path)) + query, body)

@@ -61,7 +61,7 @@ class Catalog(NamedTuple):
 async def read_catalog(server: Service) -> Catalog:
     """Raises Failure."""
     body = {"ksql": "DESCRIBE STREAMS; DESCRIBE TABLES; SHOW PROPERTIES; SHOW TOPICS;"}
-    streams, tables, listed, shown = await server.call("POST", "ksql", body=body, headers=OWN_CLIENT_HEADERS)
+    streams, tables, listed, shown = await server.call("POST", "ksql", body=body, headers=OWN_CLIENT_HEADERS, is_quick=True)
     sources = list(map(_source, [*streams["sourceDescriptions"], *tables["sourceDescriptions"]]))
     sources.sort(key=lambda source: (source.is_internal, source.name))
     settings = {setting["name"]: setting.get("value") for setting in listed["properties"]}

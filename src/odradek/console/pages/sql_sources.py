@@ -5,6 +5,8 @@ All of them run statements on the SQL server.
 
 from __future__ import annotations
 
+import asyncio
+from http import HTTPStatus
 from typing import Any, Final
 
 from starlette.responses import Response
@@ -42,15 +44,23 @@ async def sources_and_views(page: Page) -> Response:
     if page.cluster.sql is None:
         return unconfigured(page)
     order = page.query.choice("sort", _VIEW_ORDERS)
-    databases, views = await _listed(page, "sources"), await _listed(page, "views") or []
+    # The sources and the sinks need Connect too.
+    panels = await asyncio.gather(*(page.panel(f"the list of {what}", _listed(page, what)) for what in ("sources", "views", "sinks")))
+    failures = [panel for panel in panels if isinstance(panel, Failure) and panel.status != HTTPStatus.ACCEPTED]
+    if len(failures) == len(panels):
+        raise failures[0]
+    databases, listed, sinks = panels
+    views = listed if isinstance(listed, list) else []
     if order != "name":
         views.sort(key=lambda view: view.get(_VIEW_ORDERS[order]) or 0, reverse=True)
-    return page.render("sql/sources.html", databases=databases, sorted_views=page.sliced(views), sinks=await _listed(page, "sinks"))
+    return page.render("sql/sources.html", databases=databases, listed_views=listed, sorted_views=page.sliced(views), sinks=sinks)
 
 
 async def _listed(page: Page, what: str) -> list[dict[str, Any]] | None:
     """None if the server lacks the statement, as ksqlDB and earlier releases do."""
-    found = await sql_server(page).call("POST", "ksql", body={"ksql": f"SHOW {what.upper()};"}, headers=OWN_CLIENT_HEADERS, accepted=(400,))
+    found = await sql_server(page).call(
+        "POST", "ksql", body={"ksql": f"SHOW {what.upper()};"}, headers=OWN_CLIENT_HEADERS, accepted=(400,), is_quick=True
+    )
     if not isinstance(found, list):
         return None
     entries: list[dict[str, Any]] = found[0][what]
@@ -60,7 +70,7 @@ async def _listed(page: Page, what: str) -> list[dict[str, Any]] | None:
 @routes.get("/sql/source")
 async def source_page(page: Page) -> Response:
     statement = describe_source(page.query.required("name"))
-    (found,) = await sql_server(page).call("POST", "ksql", body={"ksql": statement}, headers=OWN_CLIENT_HEADERS)
+    (found,) = await sql_server(page).call("POST", "ksql", body={"ksql": statement}, headers=OWN_CLIENT_HEADERS, is_quick=True)
     source = found["source"]
     return page.render("sql/source.html", source=source, tables=page.sliced(source["tables"]), warnings=found.get("warnings", ()))
 
@@ -68,7 +78,7 @@ async def source_page(page: Page) -> Response:
 @routes.get("/sql/sink")
 async def sink_page(page: Page) -> Response:
     statement = f"DESCRIBE SINK {backquoted(page.query.required('name').upper())};"
-    (found,) = await sql_server(page).call("POST", "ksql", body={"ksql": statement}, headers=OWN_CLIENT_HEADERS)
+    (found,) = await sql_server(page).call("POST", "ksql", body={"ksql": statement}, headers=OWN_CLIENT_HEADERS, is_quick=True)
     sink = found["sink"]
     connect_url = None if page.cluster.connect is None else page.access.service("Connect", page.cluster.connect).url
     compare_command = command_line("sink", "compare", sink["connector"], *option("--url", connect_url))
