@@ -2,6 +2,7 @@
 
 import json
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from types import SimpleNamespace
@@ -134,11 +135,14 @@ def test_commands_ignore_the_worker_of_another_cluster_at_the_default_address(pl
     monkeypatch.setattr(addresses, "default_url", lambda _, name: platform.worker_url if name == "connect" else None)
     monkeypatch.setattr(connect_client, "URL_DEFAULT", platform.worker_url)
 
-    main(["status", "-o", "json", "--timeout", "30s", "-b", platform.kafka.bootstrap])
-    main(["dlq", "list", "-b", platform.kafka.bootstrap])
+    # Playwright occupies this thread's event loop.
+    with ThreadPoolExecutor() as pool:
+        for words in (["status", "-o", "json", "--timeout", "30s"], ["dlq", "list"]):
+            pool.submit(main, [*words, "-b", platform.kafka.bootstrap]).result()
     del platform.tasks["foreign"]
 
     output = capsys.readouterr()
+    assert "connectors" in output.out
     assert "foreign" not in output.out
     assert "serves another cluster" in output.err
 

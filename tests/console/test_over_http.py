@@ -316,6 +316,7 @@ def test_dead_letter_is_retried_once_and_the_others_keep_waiting(kafka, session)
 
 
 def test_retry_reaches_other_groups_only_with_consent(kafka, session):
+    write(kafka.bootstrap, "fees", [])
     write_dead_letters(kafka, "fees", ["charger"] * 2)
     retry = "topic/fees.dead/dead-letters/retry?group=charger"
 

@@ -64,7 +64,7 @@ def take_the_tour(session, process):
     definition = page(re.search(r'Read by: shelf_revenue</p>\s*<p><a class="small" href="/c/local/([^"]*)">Definition', sidebar)[1])
     assert re.search(r"Reads:\s+orders.*Read by:\s+<a [^>]*>shelf_revenue</a>", definition, re.DOTALL)
 
-    session.post("topic/payments.dead/dead-letters/retry?group=billing", {"records": "0:0"}).raise_for_status()
+    session.agree("topic/payments.dead/dead-letters/retry?group=billing", {"records": "0:0"}).raise_for_status()
 
     read_until(process, "The retry succeeded")
     assert "No dead letters are waiting" in page("topic/payments.dead/dead-letters?group=billing")
