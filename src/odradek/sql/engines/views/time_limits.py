@@ -44,7 +44,14 @@ from odradek.sql.language.types.sql_types import BIGINT, DATE, INTEGER, TIMESTAM
 
 _Limiting: TypeAlias = ClockStep | AggregateStep | RetentionStep | FinalStep
 
-_UNITS_US: Final = {TIMESTAMP_US: 1, TIMESTAMP_TZ: 1, TIMESTAMP: 1_000, BIGINT: 1_000, INTEGER: 1_000, DATE: 1_000 * DAY_MS}
+_UNITS_US: Final[Mapping[SqlType, int]] = {
+    TIMESTAMP_US: 1,
+    TIMESTAMP_TZ: 1,
+    TIMESTAMP: 1_000,
+    BIGINT: 1_000,
+    INTEGER: 1_000,
+    DATE: 1_000 * DAY_MS,
+}
 # Columns that each use the previous one twice would otherwise double an expression at every level.
 _NODES_MAX: Final = 200
 _FUTURE_MS_MAX: Final = 400 * DAY_MS
