@@ -243,7 +243,7 @@ _OVERRIDABLE_STREAMS: Final = re.compile(
     r"|heartbeat\.interval\.ms|fetch\.max\.wait\.ms|fetch\.min\.bytes|compression\.type|linger\.ms|batch\.size|acks|max\.request\.size"
     r"|transaction\.timeout\.ms|delivery\.timeout\.ms|request\.timeout\.ms)"
     r"|processing\.guarantee|commit\.interval\.ms|statestore\.cache\.max\.bytes|num\.stream\.threads|num\.standby\.replicas|poll\.ms"
-    r"|max\.task\.idle\.ms|task\.timeout\.ms|replication\.factor|state\.backend|topic\..+"
+    r"|max\.task\.idle\.ms|task\.timeout\.ms|replication\.factor|state\.backend|topic\..+|watermark\.idle\.partition\.ms"
 )
 _OVERRIDDEN_THREADS_MAX: Final = 64
 _STREAMS_PREFIX: Final = "ksql.streams."
