@@ -16,6 +16,7 @@ from odradek.sql.engines.views.doubts import DOUBT
 from odradek.sql.engines.views.encoding import unpack
 from odradek.sql.engines.views.event_time.progress import TIME_INPUT, Progress
 from odradek.sql.engines.views.event_time.results import FinalResult, Retaining
+from odradek.sql.engines.views.event_time.steps import FinalStep, RetentionStep
 from odradek.sql.engines.views.event_time.wiring import closer_of
 from odradek.sql.engines.views.exchange import Exchange, View, assembled
 from odradek.sql.engines.views.operators.aggregate import Aggregate, ExpiringAggregate
@@ -37,11 +38,9 @@ from odradek.sql.engines.views.plan import (
     AggregateStep,
     ClockStep,
     ExplodeStep,
-    FinalStep,
     JoinStep,
     ReadStep,
     ResultStep,
-    RetentionStep,
     Step,
     TableStep,
     TileStep,

@@ -12,20 +12,8 @@ from dataclasses import dataclass, replace
 from typing import Final, NamedTuple, final
 
 from odradek.sql.engines.views.clock_bounds import lookback_ms
-from odradek.sql.engines.views.plan import (
-    AggregateStep,
-    ClockStep,
-    FinalStep,
-    Flow,
-    Input,
-    JoinStep,
-    ReadStep,
-    RetentionStep,
-    Step,
-    TileStep,
-    TopStep,
-    WindowStep,
-)
+from odradek.sql.engines.views.event_time.steps import FinalStep, RetentionStep
+from odradek.sql.engines.views.plan import AggregateStep, ClockStep, Flow, Input, JoinStep, ReadStep, Step, TileStep, TopStep, WindowStep
 from odradek.sql.engines.views.relations import Retention, Variable
 from odradek.sql.language.syntax.expressions import Arithmetic, Cast, Literal
 from odradek.sql.language.types.sql_types import BIGINT, DATE, TIMESTAMP, TIMESTAMP_TZ, TIMESTAMP_US, is_number

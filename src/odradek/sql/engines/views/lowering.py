@@ -9,6 +9,7 @@ from typing import Final, NamedTuple, final
 from odradek.sql.engines.views.algebra import EQUALITIES, Algebra
 from odradek.sql.engines.views.clock_tests import without_clock
 from odradek.sql.engines.views.event_time.analysis import TimeAnalysis, is_last_time
+from odradek.sql.engines.views.event_time.steps import FinalStep, RetentionStep
 from odradek.sql.engines.views.plan import (
     COLLECTED_ROWS_MAX,
     RANK_MAX,
@@ -18,13 +19,11 @@ from odradek.sql.engines.views.plan import (
     AggregateStep,
     ClockStep,
     ExplodeStep,
-    FinalStep,
     Flow,
     Input,
     JoinStep,
     ReadStep,
     ResultStep,
-    RetentionStep,
     Stage,
     Step,
     TableStep,

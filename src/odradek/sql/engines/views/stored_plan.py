@@ -17,6 +17,7 @@ from functools import cache
 from typing import Any, Final
 
 from odradek.sql.engines.views import plan, relations
+from odradek.sql.engines.views.event_time.steps import FinalStep, RetentionStep
 from odradek.sql.engines.views.plan import FORMAT_VERSION, ViewPlan
 from odradek.sql.engines.views.sources import ViewSource
 from odradek.sql.engines.views.stored_calls import StoredCallStep
@@ -94,8 +95,8 @@ CLASSES: Final[Mapping[str, type]] = {
     "ClockStep": plan.ClockStep,
     "ResultStep": plan.ResultStep,
     "Closing": plan.Closing,
-    "FinalStep": plan.FinalStep,
-    "RetentionStep": plan.RetentionStep,
+    "FinalStep": FinalStep,
+    "RetentionStep": RetentionStep,
     "TransactionLog": plan.TransactionLog,
     "ViewPlan": ViewPlan,
 }

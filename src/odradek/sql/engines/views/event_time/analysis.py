@@ -12,16 +12,15 @@ from odradek.sql.engines.views.algebra import Algebra
 from odradek.sql.engines.views.event_time.facts import WATERMARK, Shift, TimeFacts, common_facts
 from odradek.sql.engines.views.event_time.lateness import UNITS_US
 from odradek.sql.engines.views.event_time.shifts import Shifts
+from odradek.sql.engines.views.event_time.steps import FinalStep, RetentionStep
 from odradek.sql.engines.views.plan import (
     AggregateStep,
     Closing,
     ExplodeStep,
-    FinalStep,
     Flow,
     Input,
     JoinStep,
     ReadStep,
-    RetentionStep,
     Step,
     TileStep,
     TopStep,

@@ -9,8 +9,9 @@ from odradek.sql.engines.views.algebra import Algebra
 from odradek.sql.engines.views.event_time.analysis import TimeAnalysis
 from odradek.sql.engines.views.event_time.facts import TimeFacts
 from odradek.sql.engines.views.event_time.lateness import UNITS_US
+from odradek.sql.engines.views.event_time.steps import timed_steps
 from odradek.sql.engines.views.lowering import Ending, Lowering
-from odradek.sql.engines.views.plan import ClockStep, Flow, JoinStep, ReadStep, Step, timed_steps, upstream_sources
+from odradek.sql.engines.views.plan import ClockStep, Flow, JoinStep, ReadStep, Step, upstream_sources
 from odradek.sql.engines.views.relations import Relation, Variable, in_order
 from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.model import Watermark

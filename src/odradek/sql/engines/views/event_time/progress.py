@@ -12,8 +12,9 @@ from typing import Final, final
 
 from odradek.sql.engines.views.encoding import pack, unpack
 from odradek.sql.engines.views.event_time.lateness import NO_TIME
+from odradek.sql.engines.views.event_time.steps import timed_steps
 from odradek.sql.engines.views.exchange import Exchange, View
-from odradek.sql.engines.views.plan import ReadStep, Step, timed_steps
+from odradek.sql.engines.views.plan import ReadStep, Step
 from odradek.sql.engines.views.state import Section
 
 # Reports are addressed to this input of the last step.

@@ -8,10 +8,11 @@ from typing import final
 
 from odradek.sql.engines.views.encoding import Change, consolidator, key_getter, pack, row_decoder, unpack
 from odradek.sql.engines.views.event_time.closers import Closer
+from odradek.sql.engines.views.event_time.steps import FinalStep, RetentionStep
 from odradek.sql.engines.views.event_time.time_index import EARLIEST, TimeIndex
 from odradek.sql.engines.views.operators.base import PAGE_ROWS, Operator, Resources, cost_of
 from odradek.sql.engines.views.operators.result import ONLY_ROW, Publish, row_digest
-from odradek.sql.engines.views.plan import Closing, FinalStep, RetentionStep
+from odradek.sql.engines.views.plan import Closing
 from odradek.sql.engines.views.relations import Retention
 from odradek.sql.language.types.sql_types import STRING, Row
 from odradek.streams.errors import FatalError

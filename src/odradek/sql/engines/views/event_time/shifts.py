@@ -101,9 +101,10 @@ class Shifts:
                 return self._truncated(self._shift(facts, operand), size_us, node)
             case FunctionCall("DATE_TRUNC", (Literal(str() as unit), operand)):
                 size_us = _LONGEST_US.get(intervals.unit_named(unit))
-                if size_us is not None and size_us >= DAY_US and self._has_zone:
-                    size_us += _ZONE_CHANGE_US
-                return self._truncated(self._shift(facts, operand), size_us, node)
+                shift = self._truncated(self._shift(facts, operand), size_us, node)
+                # A local day can be longer, and its midnight can occur twice.
+                slack_us = _ZONE_CHANGE_US if self._has_zone and (size_us or 0) >= DAY_US else 0
+                return None if shift is None else shift.moved(-slack_us, slack_us)
             case FunctionCall("COALESCE" | "GREATEST" as name, operands):
                 return self._chosen(facts, name, operands, self._algebra.type(node))
             case Arithmetic("+" | "-" | "*" | "/" as operator, left, right):

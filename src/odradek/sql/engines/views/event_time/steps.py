@@ -1,0 +1,65 @@
+"""The steps that only a plan with watermarks has. Like those of `plan`, they are part of the stored format."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+
+from odradek.sql.engines.views.plan import ReadStep, ResultStep, Step, with_producers
+from odradek.sql.engines.views.relations import Retention, Variable
+from odradek.sql.language.syntax.watermarks import duration_text
+
+
+@dataclass(eq=False)
+class FinalStep(ResultStep):
+    """Publishes each row once `time` is closed. That is the last column of its input, and is not published."""
+
+    time: Variable
+    retention: Retention | None
+
+    def parameters(self) -> Iterable[object]:
+        return self.is_unique, "final", self.retention and self.retention.span_ms
+
+    def describe(self) -> str:
+        return f"{super().describe()}, final rows"
+
+    def state(self) -> str:
+        growth = "bounded by the retention" if self.retention else "grows without limit, with each new row"
+        return f"each open row {self.closings[0]}, and the rows of the result; {growth}"
+
+    def advice(self) -> str:
+        return "" if self.retention else "add WITH (RETENTION = '7 DAYS')"
+
+
+@dataclass(eq=False)
+class RetentionStep(Step):
+    """Retracts the rows whose `time` has been closed for longer than the retention."""
+
+    kind = "RETENTION"
+    retention: Retention
+
+    @property
+    def time(self) -> Variable:
+        return self.retention.time
+
+    @property
+    def is_bounded(self) -> bool:
+        return True
+
+    def parameters(self) -> Iterable[object]:
+        return [self.retention.span_ms]
+
+    def describe(self) -> str:
+        return f"{duration_text(self.retention.span_ms)} by {self.time.name}"
+
+    def state(self) -> str:
+        return "one entry per distinct row; bounded by the retention"
+
+
+def timed_steps(steps: Sequence[Step]) -> set[Step]:
+    """Return the steps on the way from a source with a watermark to a step that uses it."""
+    needed, timed = with_producers(step for step in steps if step.closings), set[Step]()
+    for step in filter(needed.__contains__, steps):
+        if (isinstance(step, ReadStep) and step.time) or any(flow.producer in timed for rows in step.inputs for flow in rows.flows):
+            timed.add(step)
+    return timed
