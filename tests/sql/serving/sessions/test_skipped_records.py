@@ -376,7 +376,8 @@ def test_late_record_is_counted_and_listed_although_a_partition_is_idle(platform
     platform.create_view("sums", "SELECT sum(n) AS n FROM clicks GROUP BY date_trunc('minute', rowtime) EMIT ON WINDOW CLOSE")
 
     eventually(lambda: sorted(platform.sql.execute("SELECT n FROM sums")), [(1,), (2,)])
-    (warning,) = platform.view("sums")[2:]
+    warning, *others = platform.view("sums")[2:]
+    assert others == []
     assert "Late records of clicks, which the view lacks: 1." in warning
     listing = warning.partition("To list them: ")[2].replace("*", "rowoffset")
     assert [platform.read(listing), platform.read(TOTAL)] == [[(2,)], [(15,)]]

@@ -18,20 +18,9 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from odradek.base.java.calendar import DAY_MS
 from odradek.sql.engines.views.algebra import Algebra
 from odradek.sql.engines.views.clock_bounds import slack_ms
+from odradek.sql.engines.views.event_time.steps import FinalStep, RetentionStep, expiry_of
 from odradek.sql.engines.views.operators.clock import bound_function, bound_test
-from odradek.sql.engines.views.plan import (
-    AggregateStep,
-    ClockStep,
-    ExplodeStep,
-    FinalStep,
-    ReadStep,
-    RetentionStep,
-    Stage,
-    Step,
-    TopStep,
-    ViewPlan,
-    WindowStep,
-)
+from odradek.sql.engines.views.plan import AggregateStep, ClockStep, ExplodeStep, ReadStep, Stage, Step, TopStep, ViewPlan, WindowStep
 from odradek.sql.engines.views.relations import Variable, variables_in
 from odradek.sql.engines.views.stages import scope_of
 from odradek.sql.engines.views.stored_calls import StoredCallStep
@@ -203,10 +192,7 @@ def is_past_watermark(limit: TimeLimit, time: int, watermark_ms: int, functions:
     """Whether a retention deletes the rows of all records up to this time, once a watermark that is not in the future has closed them."""
     step = limit.step
     assert isinstance(step, RetentionStep | FinalStep)
-    (closing,) = step.closings
-    assert closing is not None
-    assert step.retention is not None
-    expiry = closing._replace(lag_us=max(closing.lag_us, step.retention.span_ms * 1_000))
+    expiry = expiry_of(step)
     try:
         return bool(limit.evaluator(functions)(time + limit.slack) < expiry.bound(watermark_ms))
     except EvaluationError, TypeError:

@@ -8,12 +8,11 @@ from typing import final
 
 from odradek.sql.engines.views.encoding import Change, consolidator, key_getter, pack, row_decoder, unpack
 from odradek.sql.engines.views.event_time.closers import Closer
-from odradek.sql.engines.views.event_time.steps import FinalStep, RetentionStep
+from odradek.sql.engines.views.event_time.steps import FinalStep, RetentionStep, expiry_of
 from odradek.sql.engines.views.event_time.time_index import EARLIEST, TimeIndex
 from odradek.sql.engines.views.operators.base import PAGE_ROWS, Operator, Resources, cost_of
 from odradek.sql.engines.views.operators.result import ONLY_ROW, Publish, row_digest
 from odradek.sql.engines.views.plan import Closing
-from odradek.sql.engines.views.relations import Retention
 from odradek.sql.language.types.sql_types import STRING, Row
 from odradek.streams.errors import FatalError
 
@@ -25,6 +24,7 @@ class _ClosingRows(Operator, Closer):
         super().__init__(step)
         rows, (closing,) = step.inputs[0], step.closings
         assert closing is not None, "the planner has chosen a time with a lag"
+        self._step = step
         self._closing: Closing = closing
         self._column = rows.columns.index(step.time)
         self._consolidate, self._decode = consolidator(rows.types), row_decoder(rows.types)
@@ -36,25 +36,20 @@ class _ClosingRows(Operator, Closer):
         key_of, column = self._rows.key, self._column
         self._rows.section.add_weights({key_of(row[column], pack(row)): weight for row, weight in changes if row[column] is not None})
 
-    def _expiry_bound(self, time_ms: int, retention: Retention) -> int:
-        """The retention starts when a row closes. The wall clock limits the watermark, as it limits any other retention."""
-        expiry = self._closing._replace(lag_us=max(self._closing.lag_us, 0) + retention.span_ms * 1_000)
-        return expiry.bound(min(time_ms, self._now_ms()))
+    def _expiry_bound(self, time_ms: int) -> int:
+        """The wall clock limits the watermark, as it limits any other retention."""
+        return expiry_of(self._step).bound(min(time_ms, self._now_ms()))
 
 
 @final
 class Retaining(_ClosingRows):
-    def __init__(self, step: RetentionStep, resources: Resources) -> None:
-        super().__init__(step, resources)
-        self._retention = step.retention
-
     def accept(self, side: int, items: list[Change]) -> None:
         changes = self._consolidate(items)
         self._store(changes)
         self.output += changes
 
     def close(self, time_ms: int) -> int:
-        expired = self._rows.take(self._expiry_bound(time_ms, self._retention), PAGE_ROWS)
+        expired = self._rows.take(self._expiry_bound(time_ms), PAGE_ROWS)
         self.output += [(self._decode(data), -unpack(weight)) for _, data, weight in expired]
         return sum(cost_of(data) for _, data, _ in expired)
 
@@ -109,6 +104,6 @@ class FinalResult(_ClosingRows):
     def _delete_expired(self, time_ms: int) -> int:
         if self._retention is None:
             return 0
-        expired = self._published.take(self._expiry_bound(time_ms, self._retention), PAGE_ROWS)
+        expired = self._published.take(self._expiry_bound(time_ms), PAGE_ROWS)
         self._publish([self._decode_key(data) for _, data, _ in expired], [None] * len(expired))
         return len(expired)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from odradek.sql.engines.views.plan import ReadStep, ResultStep, Step, with_producers
+from odradek.sql.engines.views.plan import Closing, ReadStep, ResultStep, Step, with_producers
 from odradek.sql.engines.views.relations import Retention, Variable
 from odradek.sql.language.syntax.watermarks import duration_text
 
@@ -54,6 +54,14 @@ class RetentionStep(Step):
 
     def state(self) -> str:
         return "one entry per distinct row; bounded by the retention"
+
+
+def expiry_of(step: FinalStep | RetentionStep) -> Closing:
+    """When the retention of a step deletes a row. It starts when the row closes."""
+    (closing,) = step.closings
+    assert closing is not None, "the planner has chosen a time with a lag"
+    assert step.retention is not None, "the caller has checked that"
+    return closing._replace(lag_us=max(closing.lag_us, 0) + step.retention.span_ms * 1_000)
 
 
 def timed_steps(steps: Sequence[Step]) -> set[Step]:
