@@ -221,7 +221,9 @@ class ProcessingLog:
             ):
                 text, sqlstate = entry["message"][_FIELDS[kind]]["errorMessage"], str(entry.get("sqlstate"))
                 if "position" in entry:
-                    self._add_reason(logger[1], msgspec.convert(entry["position"], RecordPosition), text)
+                    # A warning with a position is that of a late record.
+                    if entry.get("level") != "WARN":
+                        self._add_reason(logger[1], msgspec.convert(entry["position"], RecordPosition), text)
                     return
                 known_sqlstate = sqlstate if sqlstate in CONDITION_NAMES else None
                 example = Example(text, entry.get("level") != "WARN", kind == _TYPES["record"], known_sqlstate)
@@ -239,7 +241,7 @@ class ProcessingLog:
             if failure.record is None:
                 self._add_example(query_id, Example(failure.message, is_failure=False), sys.maxsize)
             warning = {"errorMessage": message[:_TEXT_MAX], "record": None, "cause": ()}
-            self._write(f"processing.{query_id}.{failure.step}", _TYPES[failure.kind], warning, "WARN")
+            self._write(f"processing.{query_id}.{failure.step}", _TYPES[failure.kind], warning, "WARN", position=failure.record)
             return
         self.counts[query_id] = count = self.counts[query_id] + 1
         self.expression_counts[query_id] += failure.kind == "record"
