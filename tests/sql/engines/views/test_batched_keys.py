@@ -173,6 +173,16 @@ def test_first_rows_equal_those_of_the_general_top_step(query, partitions):
     assert len(state) <= len(expected_state) - len(rows)
 
 
+def test_repeated_distinct_value_of_a_stream_is_not_logged_again():
+    view = RunningView("SELECT COUNT(DISTINCT t) FROM s", 1)
+    for text in ["needle", "other", "needle", "needle"]:
+        view.send("s", 0, {"T": text})
+        while view.step(restarts=True):
+            pass
+    assert view.rows() == [(2,)]
+    assert sum(b"needle" in record.key for record in view.logs[STATE]) == 1
+
+
 @pytest.mark.parametrize("limit", [("_BUFFERED_KEYS_MAX", 5), ("_BUFFERED_BYTES_MAX", 200)])
 def test_steps_run_before_the_commit_when_the_buffers_are_full(limit, monkeypatch):
     monkeypatch.setattr(compute_task, *limit)

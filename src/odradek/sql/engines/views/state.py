@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 from enum import IntEnum
+from itertools import compress
 from typing import Final, final
 
 from odradek.changes.commits import sequencer
@@ -79,6 +80,16 @@ class Section:
             weights[key] += unpack(value)
         self.writes.update({key: _ONE if weight == 1 else pack(weight) if weight else None for key, weight in weights.items()})
         return weights
+
+    def add_missing(self, keys: Collection[bytes]) -> list[int]:
+        """In a section whose weights never fall, give each missing key the weight 1. Return 1 for those keys, and 0 for the others.
+
+        Nothing depends on a higher weight there, so a repeated key is neither written nor logged.
+        """
+        stored = self.get_many(keys)
+        added = [0 if key in stored else 1 for key in keys]
+        self.writes.update(dict.fromkeys(compress(keys, added), _ONE))
+        return added
 
     def first_positive(self, prefix: bytes, count: int) -> dict[bytes, int]:
         """In a section whose values are weights, return the first entries whose weight is positive."""

@@ -137,11 +137,16 @@ class Aggregate(Operator):
             entries = [prefix + encode_key(key_of(row)) + candidate(row) for row, _ in changes]
         self._pacer.offer_pause()
         deltas = _summed(entries, [weight for _, weight in changes])
-        weights = section.add_weights(deltas)
+        # 1 for an entry that appears, and -1 for one that disappears.
+        signs: Sequence[int]
+        if self._input.is_append_only:
+            signs = section.add_missing(deltas)
+        else:
+            weights = section.add_weights(deltas)
+            signs = [(weight > 0) - (weight > delta) for weight, delta in zip(weights.values(), deltas.values(), strict=True)]
         self._pacer.offer_pause()
         # Any row of an entry stands for all of them.
         origins = changes if len(deltas) == len(entries) else map(dict(zip(entries, changes, strict=True)).__getitem__, deltas)
-        signs = [(weight > 0) - (weight > delta) for weight, delta in zip(weights.values(), deltas.values(), strict=True)]
         flips = compress(zip(map(itemgetter(0), origins), signs, strict=True), signs)
         if call.distinct:
             return self._distinct[call](flips)
