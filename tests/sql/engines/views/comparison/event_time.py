@@ -28,6 +28,7 @@ from odradek.sql.engines.views.plan import ReadStep
 from odradek.sql.engines.views.problems import total_counts
 from odradek.sql.language.types.sql_types import TIMESTAMP_US
 from odradek.sql.runtime.running.idle_partitions import IdlePartitions
+from odradek.streams.errors import FatalError
 from tests.simulator.cluster_simulation import ClusterPlan, cluster_scene
 from tests.simulator.machine.world import World
 from tests.simulator.record_simulation import run_scenario
@@ -286,7 +287,11 @@ def run_shuffled(case, counts):
             outcome, pacer = Outcome(planned, name), SlowPacer() if case.seed % 4 == 2 else None
             tasks = _Tasks(outcome.built.app, planned.topics, logs, random.Random(f"{case.seed} {name}"), pacer=pacer)
             tasks.watch(outcome)
-            tasks.run(counts)
+            try:
+                tasks.run(counts)
+            except FatalError as error:
+                found[name] = [f"the view failed: {error}"]
+                continue
             written, state = (
                 [record for index in range(plan.partitions) for record in logs[topic, index]]
                 for topic in (plan.sink.topic, f"{name}-state-changelog")
