@@ -103,7 +103,7 @@ def relation_condition(entry: Entry) -> Condition:
         return Condition(state, level, reason)
     if entry.get("fault"):
         return Condition(FAULTY, Level.FAILING, reason)
-    is_sink = "relation" in entry
+    is_sink = "connector" in entry and "stalenessLimitSeconds" not in entry
     if is_sink and not reason and staleness_s > SINK_STALENESS_S_MAX:
         return Condition(STALE, Level.WARNING, f"Its target is {_age(staleness_s)} behind.")
     return Condition(state, Level.WARNING if reason else Level.OK, reason)
