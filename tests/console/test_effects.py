@@ -190,3 +190,12 @@ def test_dead_letters_of_a_share_group_in_its_chosen_topic_are_retried_and_disca
 
         assert len(consumer.poll(timeout_s=60)) == 1
         assert "No dead letters are waiting" in session.client.get(f"{path}?group=loaders").text
+
+
+def test_command_with_an_address_assumes_no_service_on_a_default_port(kafka, tmp_path, capsys):
+    (tmp_path / "a.avsc").write_text('"long"')
+
+    assert main(["sql", "-b", kafka.bootstrap, "-e", "SHOW CONNECTORS;"]) == 1
+    assert "worker is not known" in capsys.readouterr().err
+    assert main(["schema", "breaks", str(tmp_path / "a.avsc"), "--subject", "a-value", "-b", kafka.bootstrap]) == 2
+    assert "is not known" in capsys.readouterr().err

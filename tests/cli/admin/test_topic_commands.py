@@ -80,7 +80,8 @@ def test_partitions_and_settings_are_altered(shell: Shell, topic: str) -> None:
     ("words", "complaint"),
     [
         (["--partitions", "1"], "does not get 1 partitions"),
-        (["--set", "retention.ms=soon"], "does not get retention.ms=soon"),
+        (["--set", "retention.ms=soon"], "'soon' is not a duration"),
+        (["--set", "retention.ms=-5"], "does not get retention.ms=-5"),
         (["--partitions", "0"], "'0' is not a positive integer"),
         (["--unset", "a=b"], "'a=b' is not a valid setting name"),
         ([], "nothing to change"),

@@ -19,6 +19,8 @@ if TYPE_CHECKING:
     from odradek.client.connection.connector import Connector
 
 BOOTSTRAP_DEFAULT: Final = context_settings.BOOTSTRAP_DEFAULT
+# Only the cluster at these addresses has its services on the default ports.
+DEFAULT_ADDRESSES: Final = (BOOTSTRAP_DEFAULT, "localhost:9092")
 BOOTSTRAP_SERVERS: Final = context_settings.BOOTSTRAP_SERVERS
 REGISTRY_URL: Final = context_settings.REGISTRY_URL
 CONNECT_URL: Final = context_settings.CONNECT_URL

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from odradek.cli.common.chosen_cluster import BOOTSTRAP_DEFAULT, add_context_argument
+from odradek.cli.common.chosen_cluster import DEFAULT_ADDRESSES, add_context_argument
 from odradek.cli.common.cluster_registry import URL, registry_client, registry_settings
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.config.properties import parse_entries
@@ -45,7 +45,7 @@ def chosen_registry(options: argparse.Namespace) -> Iterator[RegistryClient]:
             raise CommandFailed(f"{options.registry_config} cannot be read: {error}", code=ExitCode.WRONG_USAGE) from error
     settings = registry_settings(options, options.registry or settings.get(URL), settings)
     is_address_given = getattr(options, "is_cluster_given", False) and options.context is None
-    if URL not in settings and is_address_given and options.bootstrap not in (BOOTSTRAP_DEFAULT, "localhost:9092"):
+    if URL not in settings and is_address_given and options.bootstrap not in DEFAULT_ADDRESSES:
         what = f"the schema registry of {options.bootstrap} is not known"
         raise CommandFailed(what, help_line="add --registry URL", code=ExitCode.WRONG_USAGE)
     with registry_client(settings, settings.get(URL) or REGISTRY_DEFAULT) as client:

@@ -12,7 +12,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from odradek.base.utf8 import NotUtf8, decoded_text
-from odradek.cli.common.chosen_cluster import BOOTSTRAP_DEFAULT, BOOTSTRAP_SERVERS, SQL_URL, add_bootstrap_arguments
+from odradek.cli.common.chosen_cluster import (
+    BOOTSTRAP_DEFAULT,
+    BOOTSTRAP_SERVERS,
+    CONNECT_URL,
+    DEFAULT_ADDRESSES,
+    SQL_URL,
+    add_bootstrap_arguments,
+)
 from odradek.cli.common.context_services import ContextServices
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.sql.engine_options import add_engine_arguments, assignment, engine_flags, engine_settings, read_settings
@@ -100,6 +107,9 @@ def _connect(options: argparse.Namespace, *, is_interactive: bool) -> tuple[Conn
         settings = services.with_sql_services(settings)
     if settings[BOOTSTRAP_SERVERS] == BOOTSTRAP_DEFAULT and "ksql.schema.registry.url" not in settings:
         settings = _LOCAL_REGISTRY | settings
+    if is_other_address and options.context is None and options.bootstrap not in DEFAULT_ADDRESSES:
+        # The worker at the default address can belong to any cluster.
+        settings = {CONNECT_URL: ""} | settings
     return connect(settings=settings, run_all_queries=is_interactive), None
 
 

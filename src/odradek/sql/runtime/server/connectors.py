@@ -107,7 +107,7 @@ class Connectors:
 
     async def owners(self) -> dict[str, str | None]:
         """The principal that owns each connector. It is empty without a configured worker."""
-        if CONNECT_URL.name not in self._settings.given:
+        if not self._settings.given.get(CONNECT_URL.name):
             return {}
         owners = {}
         for name in sorted(await self.call("list connectors", "GET", "connectors")):
@@ -143,6 +143,8 @@ class Connectors:
     async def call(self, action: str, method: str, *path: str, query: str = "", body: object = None) -> Any:
         settings = self._settings
         url = settings[CONNECT_URL]
+        if not url:
+            raise Unavailable(f"Failed to {action}: this cluster's Connect worker is not known.", hint="Pass --connect URL.")
         try:
             headers = {"Content-Type": "application/json", **self._authorization()}
             tls = connect_tls(settings)

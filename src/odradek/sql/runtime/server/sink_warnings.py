@@ -22,7 +22,7 @@ _LOOKUP_S_MAX: Final = 10.0
 async def sink_warnings(cluster: Cluster, topics: Collection[str], settings: SqlSettings, permissions: Permissions) -> list[str]:
     """Only a configured worker is queried, and only with credentials that it can accept."""
     caller = permissions.caller
-    if not topics or CONNECT_URL.name not in settings.given or (caller.has_acls and caller.authorization is None):
+    if not topics or not settings.given.get(CONNECT_URL.name) or (caller.has_acls and caller.authorization is None):
         return []
     try:
         async with asyncio.timeout(_LOOKUP_S_MAX):
