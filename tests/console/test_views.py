@@ -34,7 +34,7 @@ def test_sources_page_shows_the_lag_and_cost_of_a_view(site):
         return " ".join(re.sub(r"<[^>]*>", " ", section.partition("<tbody>")[2]).split())
 
     wait_until(
-        views, accept=lambda row: re.fullmatch(r"total Paused Done 3 [\d.]+ s [\d.]+ m?s [\d.]+ [kM]?B Definition Topic Resume…", row)
+        views, accept=lambda row: re.fullmatch(r"total Paused Done 3 [\d.]+ s [\d.]+ m?s [\d.]+ ([KM]i)?B Definition Topic Resume…", row)
     )
 
 
