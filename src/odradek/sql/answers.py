@@ -228,6 +228,7 @@ _TABLES: Final[dict[str, Callable[[Entity], _Table]]] = {
     "sink": _sink,
     "record_layout": _record_layout,
     "plain_view": lambda entity: ("FIELD TYPE", [*_fields(entity["fields"]), ("(query)", entity["definition"])]),
+    "drop_plan": _listed("effects", "ACTION KIND NAME", "action", "kind", "name"),
     "indexes": _listed("indexes", "NAME VIEW COLUMNS", "name", "view", "columns"),
     "queries": _listed("queries", "ID TYPE STATE SINK STATEMENT", "id", "queryType", "state", "sinks", "queryString"),
     "function_names": _listed("functions", "NAME TYPE CATEGORY", "name", "type", "category"),

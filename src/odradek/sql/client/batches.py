@@ -111,7 +111,11 @@ class BatchDecoder(Generic[RowT]):
 
 
 def _parse_columns(described: Sequence[dict[str, str]]) -> list[Column]:
-    definitions = ", ".join(f"{backquoted(column['name'])} {column['type']}" for column in described)
+    return declared_columns(", ".join(f"{backquoted(column['name'])} {column['type']}" for column in described))
+
+
+def declared_columns(definitions: str) -> list[Column]:
+    """Parse a schema such as "`ID` STRING, `N` INT"."""
     declared = parse_statement(f"CREATE STREAM S ({definitions});")
     assert isinstance(declared, CreateSource)
     return [Column(column.name, column.type) for column in declared.columns]

@@ -21,6 +21,7 @@ from odradek.base.sql_headers import OWN_CLIENT_HEADER
 from odradek.net.default_tls import default_context
 from odradek.net.server_choice import choose_server, split_urls
 from odradek.sql.answers import answer_of
+from odradek.sql.client.batches import declared_columns
 from odradek.sql.client.missing_routes import lacks_route
 from odradek.sql.client.result import Result
 from odradek.sql.client.server_address import ServerUnreachable as ServerUnreachable
@@ -30,7 +31,7 @@ from odradek.sql.json_values import decode, encode, row_from_json
 from odradek.sql.language.dialect import DIALECT_SETTING, Dialect, zone_named
 from odradek.sql.language.syntax.access_parser import ROLE_SETTING
 from odradek.sql.language.syntax.parser import parse_statement
-from odradek.sql.language.syntax.statements import CreateSource, Define, SetProperty
+from odradek.sql.language.syntax.statements import Define, SetProperty
 from odradek.sql.language.syntax.tokens import scan
 from odradek.sql.language.types.schema import Column
 from odradek.sql.language.types.sql_types import STRING, Row
@@ -171,13 +172,11 @@ class Remote:
         try:
             first, *rest = next(filter(None, elements))
             header = first["header"]
-            declared = parse_statement(f"CREATE STREAM S ({header['schema']});")
+            columns = declared_columns(header["schema"])
         except BaseException:
             connection.close()
             raise
-        assert isinstance(declared, CreateSource)
         self.position = header.get("position") or response.getheader(POSITION_HEADER) or self.position
-        columns = [Column(one.name, one.type) for one in declared.columns]
         zone = zone_named(header.get("timeZone", "UTC"))
         if header.get("encoding") == ARROW_BATCHES:
             return _arrow_result(columns, chain(rest, chain.from_iterable(elements)), new_result, warnings, zone)

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Sequence
+from datetime import tzinfo
 from typing import Any, Final
 
 from odradek.sql.answers import with_shown_names
 from odradek.sql.client.result import Result
 from odradek.sql.json_values import encode, row_to_json
+from odradek.sql.language.types.schema import Column
 from odradek.sql.language.types.sql_types import NUMERIC, Row, is_number
 from odradek.sql.results import Tombstone
 
@@ -66,15 +68,21 @@ def _print_json(result: Result, write: Callable[[Sequence[str]], None]) -> None:
     if result.entity is not None:
         write([_json_line(with_shown_names(result.entity))])
         return
-    convert, names = row_to_json(result.columns, result.zone), result.names
+    line = json_line_of(result.columns, result.zone)
+    for batch in result.raw_batches():
+        if batch:
+            write(list(map(line, batch)))
+
+
+def json_line_of(columns: Sequence[Column], zone: tzinfo) -> Callable[[Row], str]:
+    """Return the function that formats a row as a JSON object."""
+    convert, names = row_to_json(columns, zone), [column.name for column in columns]
 
     def line(row: Row) -> str:
         values = dict(zip(names, convert(row), strict=True))
         return _json_line(values | {"_tombstone": True} if type(row) is Tombstone else values)
 
-    for batch in result.raw_batches():
-        if batch:
-            write(list(map(line, batch)))
+    return line
 
 
 def _cell(value: Any, null: str) -> str:

@@ -91,4 +91,7 @@ def _expect_end(cursor: Cursor) -> None:
         return
     # A misspelled keyword is often read as an alias, so the error surfaces one token later.
     words = [token.key for token in (cursor.peek(), cursor.peek(-1)) if token.kind == "word" and token.key not in _CLAUSE_WORDS]
+    # Two swapped letters are a likely typo, and a plural such as `orders` is a likely name.
+    anagrams = [sorted(word) for word in _CLAUSE_WORDS]
+    words.sort(key=lambda word: (sorted(word) not in anagrams, word.removesuffix("S") in _CLAUSE_WORDS))
     raise cursor.unexpected(next(filter(None, (nearest(word, _CLAUSE_WORDS) for word in words if len(word) > 3)), None))

@@ -120,7 +120,7 @@ _ATTEMPTS_MAX: Final = 20
 _BACKOFF_S: Final = 0.05
 # Among the defaults of a headless server's query: it runs exactly once.
 RUNS_EXACTLY_ONCE: Final = "exactly-once"
-_DETACHED_NOTICE: Final = "Views or queries of other users read this. They now fail with the reason, until their owners recreate them."
+DETACHED_NOTICE: Final = "Views or queries of other users read this. They now fail with the reason, until their owners recreate them."
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -251,7 +251,7 @@ def plan_change(state: State, change: Change, number: int, environment: Environm
                 version = max(TRANSFER_RECORD_VERSION, record.odradek_version)
                 record = msgspec.structs.replace(record, odradek_version=version, detached=readers.definitions, suspended=readers.queries)
                 record = msgspec.structs.replace(record, detached_sinks=readers.sinks)
-                notices.append(_DETACHED_NOTICE)
+                notices.append(DETACHED_NOTICE)
             outcome = replace(outcome, command=replace(outcome.command, notices=(*outcome.command.notices, *notices)))
     # A record that cannot be replayed would stop every server, so it is tried in its serialized form first.
     record = msgspec.json.decode(msgspec.json.encode(record), type=CommandRecord)

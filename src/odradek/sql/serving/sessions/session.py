@@ -79,6 +79,7 @@ from odradek.sql.serving.sessions.access_statements import ACL_STATEMENTS, Acces
 from odradek.sql.serving.sessions.assertions import assert_schema, assert_topic
 from odradek.sql.serving.sessions.definitions import Definitions
 from odradek.sql.serving.sessions.descriptions import Descriptions
+from odradek.sql.serving.sessions.drop_plans import explain_drop
 from odradek.sql.serving.sessions.transaction import Transaction
 from odradek.sql.user_threads import SHORT_TEXT_MAX
 from odradek.streams.query.model import StoreUnavailable
@@ -454,6 +455,9 @@ class EngineSession:
                 return await self.access.reassign(statement, settings, self._execute)
             case s.Explain(statement=s.ReassignOwned() as explained):
                 return await self.access.reassign(explained, settings, None)
+            case s.Explain(statement=s.DropSource() | s.DropDatabaseSource() as drop):
+                trial = Change(statement=drop, text=drop.text or format_statement(drop), settings=settings, permissions=self.permissions)
+                return await explain_drop(self._services.state, trial)
             case s.InsertValues():
                 self.check_insert(statement.name)
                 records = await self.permissions.thread.run(insert_records, statement, self.catalog, self.permissions.environment(settings))
