@@ -112,7 +112,7 @@ def test_refusal_has_the_words_of_the_registry_and_a_way_out(registry: ScriptedR
     assert incompatible.value.refusal == Refusal(409, 409, 'incompatible with an earlier schema for subject "s"')
     assert str(incompatible.value) == (
         'the schema was not registered as s: incompatible with an earlier schema for subject "s" [409]; '
-        "give new fields a default and keep old ones, or change the compatibility level of s"
+        "give new fields a default and keep old ones, or change the level of s with `odradek schema compatibility`"
     )
     assert "check basic.auth.user.info" in str(unknown_user.value)
 

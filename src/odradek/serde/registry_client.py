@@ -301,7 +301,7 @@ def _way_out(refusal: Refusal, subject: str | None) -> str:
         case 404 if refusal.code == _NOT_FOUND:
             return "check schema.registry.url"
         case 409 if subject is not None:
-            return f"give new fields a default and keep old ones, or change the compatibility level of {subject}"
+            return f"give new fields a default and keep old ones, or change the level of {subject} with `odradek schema compatibility`"
         case _:
             return ""
 

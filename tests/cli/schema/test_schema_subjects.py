@@ -29,6 +29,13 @@ def test_a_schema_is_registered_listed_shown_and_deleted(tmp_path, monkeypatch):
             "already registered as version 1 of a/b, id 1\n",
         ]
         assert schema("register bad.avsc --subject a/b").code == 1
+        assert [schema(f"compatibility a/b {words}").out for words in ("", "--level full", "--level FULL", "--inherit")] == [
+            "the compatibility level of a/b is BACKWARD (inherited)\n",
+            "changed the compatibility level of a/b from BACKWARD (inherited) to FULL\n",
+            "the compatibility level of a/b is already FULL\n",
+            "changed the compatibility level of a/b from FULL to BACKWARD (inherited)\n",
+        ]
+        assert schema("compatibility a/b --level strict").code == 2
         assert json.loads(schema("list -o json").out) == {"subject": "a/b", "type": "AVRO", "versions": 2, "latest": 2, "id": 2}
         assert schema("list other -o json").out == ""
         assert json.loads(schema("show a/b").out) == versions["two"]

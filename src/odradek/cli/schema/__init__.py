@@ -31,6 +31,11 @@ COMMAND: Final = Entry(
             "odradek.cli.schema.delete",
             examples=("odradek schema delete orders-value --version 2", "odradek schema delete orders-value --permanent --yes"),
         ),
+        "compatibility": Entry(
+            "show or change the compatibility level of a subject",
+            "odradek.cli.schema.compatibility",
+            examples=("odradek schema compatibility orders-value", "odradek schema compatibility orders-value --level FULL"),
+        ),
         "diff": Entry(
             "show the changes between two schemas, and whether they are compatible",
             "odradek.cli.schema.diff",
