@@ -14,6 +14,7 @@ from odradek.client.admin.admin import Admin
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.connect.client_settings import ClientSettings
+from odradek.connect.connectors.files import FileSink, check_writable
 from odradek.connect.core.configs import Config
 from odradek.connect.core.connector_settings import SinkSettings
 from odradek.connect.data.record import ConnectRecord
@@ -121,6 +122,8 @@ async def preview_rows(
 ) -> list[dict[str, object]]:
     """Dry-run a sink or a source. Each row has `from` and `problem`, and `topic`, `key` and `value` unless the record was not converted."""
     rows: list[dict[str, object]] = []
+    if connector is FileSink and config.get("file"):
+        check_writable(config["file"])
     if issubclass(connector, SinkConnector):
         for sunk in await try_sink_config(worker, config, count, is_latest=is_latest, readable=readable):
             place = f"{sunk.original.topic}-{sunk.original.partition}@{sunk.original.offset}"

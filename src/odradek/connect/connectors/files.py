@@ -271,6 +271,17 @@ class FileSink(SinkConnector[FileSinkSettings]):
             self._output.close()
 
 
+def check_writable(file: str) -> None:
+    """Raise the ConnectError that a sink's start would, as far as that is known without creating the file."""
+    directory = os.path.dirname(os.path.abspath(file))
+    if not os.path.isdir(directory):
+        raise ConnectError(f"{file} cannot be written, because the directory {directory} does not exist. Create it first")
+    if os.path.isdir(file):
+        raise ConnectError(f"{file} cannot be written, because it is a directory")
+    if not os.access(file if os.path.exists(file) else directory, os.W_OK):
+        raise ConnectError(f"{file} cannot be written, because the worker's user has no permission")
+
+
 def _file_with_positions(settings: FileSinkSettings) -> str | None:
     return settings.file if settings.file is not None and settings.positions_enabled and can_have_positions(settings.file) else None
 
