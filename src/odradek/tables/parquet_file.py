@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, final
+from typing import Any, Final, final
 
 import pyarrow as pa
 from pyarrow import parquet
@@ -25,22 +25,14 @@ _PARTIAL_SUFFIX: Final = ".partial"
 
 
 @final
-class ParquetFile:
-    """Call `write` any number of times, then `finish` or `abandon`. All methods block, and raise OSError on file system errors."""
+class ParquetStream:
+    """Writes tables to a binary stream in row groups. All methods block."""
 
-    def __init__(self, destination: Destination, schema: pa.Schema) -> None:
-        self._destination = destination
-        self._path = destination.path + (_PARTIAL_SUFFIX if destination.is_local else "")
-        self._stream = destination.filesystem.open_output_stream(self._path)
-        self._writer = parquet.ParquetWriter(self._stream, schema, compression=COMPRESSION)
+    def __init__(self, stream: Any, schema: pa.Schema) -> None:
+        self._writer = parquet.ParquetWriter(stream, schema, compression=COMPRESSION)
         self._waiting: list[pa.Table] = []
         self._waiting_bytes = 0
         self._waiting_rows = 0
-
-    @property
-    def size(self) -> int:
-        """The bytes written so far, excluding buffered rows."""
-        return int(self._stream.tell())
 
     def write(self, table: pa.Table) -> None:
         """Add these rows."""
@@ -50,11 +42,46 @@ class ParquetFile:
         if self._waiting_bytes >= ROW_GROUP_BYTES_MAX or self._waiting_rows >= ROW_GROUP_ROWS_MAX:
             self._write_row_group()
 
-    def finish(self, notes: Mapping[str, str]) -> int:
-        """Complete the file with `notes` in its metadata, give it its final name, and return its size."""
+    def finish(self, notes: Mapping[str, str]) -> None:
+        """Write the last rows, and the footer with `notes` in its metadata."""
         self._write_row_group()
         self._writer.add_key_value_metadata(dict(notes))
         self._writer.close()
+
+    def abandon(self) -> None:
+        with suppress(OSError, pa.ArrowException):
+            self._writer.close()
+
+    def _write_row_group(self) -> None:
+        if not self._waiting_rows:
+            return
+        rows = pa.concat_tables(self._waiting)
+        self._waiting, self._waiting_bytes, self._waiting_rows = [], 0, 0
+        self._writer.write_table(rows, row_group_size=len(rows))
+
+
+@final
+class ParquetFile:
+    """Call `write` any number of times, then `finish` or `abandon`. All methods block, and raise OSError on file system errors."""
+
+    def __init__(self, destination: Destination, schema: pa.Schema) -> None:
+        self._destination = destination
+        self._path = destination.path + (_PARTIAL_SUFFIX if destination.is_local else "")
+        self._stream = destination.filesystem.open_output_stream(self._path)
+        self._writer = ParquetStream(self._stream, schema)
+
+    @property
+    def size(self) -> int:
+        """The bytes written so far, excluding buffered rows."""
+        return int(self._stream.tell())
+
+    def write(self, table: pa.Table) -> None:
+        """Add these rows."""
+        self._writer.write(table)
+
+    def finish(self, notes: Mapping[str, str]) -> int:
+        """Complete the file with `notes` in its metadata, give it its final name, and return its size."""
+        self._writer.finish(notes)
         size = self.size
         self._stream.close()
         if self._path != self._destination.path:
@@ -63,17 +90,9 @@ class ParquetFile:
 
     def abandon(self) -> None:
         """Discard the incomplete file."""
-        with suppress(OSError, pa.ArrowException):
-            self._writer.close()
+        self._writer.abandon()
         with suppress(OSError):
             # Closing an upload creates the object even if it is incomplete, so it is deleted below.
             self._stream.close()
         with suppress(OSError):
             self._destination.filesystem.delete_file(self._path)
-
-    def _write_row_group(self) -> None:
-        if not self._waiting_rows:
-            return
-        rows = pa.concat_tables(self._waiting)
-        self._waiting, self._waiting_bytes, self._waiting_rows = [], 0, 0
-        self._writer.write_table(rows, row_group_size=len(rows))
