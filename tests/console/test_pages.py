@@ -203,7 +203,7 @@ def test_sql_editor_confirms_changes_and_shows_live_rows(platform, page):
             ("SELECT COUNT(*) AS n FROM notes;", "1 row"),
             ("SHOW STREAMS;", "notes-json"),
             ("SELECT nope FROM notes EMIT CHANGES;", "Failed"),
-            ("DROP STREAM notes;", "Type NOTES"),
+            ("DROP STREAM notes;", "Type notes"),
         ):
             fill(page, {"Statements": sql})
             click(page, "Run")

@@ -75,10 +75,10 @@ def test_visible_text_runs_after_back_and_reload(page):
 
     for navigate in (lambda: leave_and_return(page), page.reload):
         navigate()
-        visible = page.locator(".editor > pre").text_content().strip()
+        expect(page.locator(".editor > pre")).to_have_text(f"{QUERY}0")
         with page.expect_request("**/sql/run") as request:
             click(page, "Run")
-        assert dict(request.value.post_data_json)["sql"] == visible != ""
+        assert dict(request.value.post_data_json)["sql"] == f"{QUERY}0"
 
 
 def test_edit_ends_the_review_of_a_script(page):
@@ -108,13 +108,13 @@ def test_edit_ends_the_review_of_a_script(page):
 
 def test_review_of_a_selection_ends_with_the_selection(page):
     page.goto("sql")
-    fill(page, {"Statements": f"DROP STREAM selected;\n{SINK}"})
+    fill(page, {"Statements": f"DROP STREAM IF EXISTS selected;\n{SINK}"})
     for key in ("Control+Home", "Shift+End"):
         page.keyboard.press(key)
 
     page.get_by_role("button", name="Run").click()
 
-    expect(page.locator("#results")).to_contain_text("Type SELECTED")
+    expect(page.locator("#results")).to_contain_text("Type selected")
     assert shared_text(page) is None
     expect(page.get_by_role("button", name="Run selection")).to_be_visible()
     page.get_by_label("Statements").press("Control+End")
@@ -160,15 +160,6 @@ def test_address_has_only_a_script_without_secrets(page):
     for text, shared in ((SINK, None), (harmless, harmless), (SINK.replace("CREATE", "CRATE"), None), (f"{harmless} -- {SINK}", harmless)):
         run(page, text)
         assert shared_text(page) == shared
-
-
-def test_history_does_not_keep_the_text_of_the_editor(page):
-    page.goto("sql")
-    fill(page, {"Statements": SINK})
-
-    leave_and_return(page)
-
-    assert page.get_by_label("Statements").input_value() == ""
 
 
 def test_link_with_a_secret_fills_the_editor_and_leaves_the_history(page):

@@ -33,9 +33,7 @@ def test_sources_page_shows_the_lag_and_cost_of_a_view(site):
         section = httpx.get(f"{site[1]}sources?sort=cpu", timeout=60).text.partition("<h2>Materialized views")[2].partition("</section>")[0]
         return " ".join(re.sub(r"<[^>]*>", " ", section.partition("<tbody>")[2]).split())
 
-    wait_until(
-        views, accept=lambda row: re.fullmatch(r"total Paused Done 3 [\d.]+ s [\d.]+ m?s [\d.]+ ([KM]i)?B Definition Topic Resume…", row)
-    )
+    wait_until(views, accept=lambda row: re.fullmatch(r"total Paused 3 [\d.]+ s [\d.]+ m?s [\d.]+ ([KM]i)?B Topic Resume… Drop…", row))
 
 
 def test_new_editor_is_in_the_standard_dialect_and_cancels_a_query(site):

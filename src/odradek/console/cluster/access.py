@@ -19,6 +19,7 @@ from odradek.client.connection.core.address import Address
 from odradek.client.errors import AuthenticationFailed
 from odradek.client.producer.failures import log_failure
 from odradek.console.cluster.counters import Counters
+from odradek.console.cluster.drafts import Drafts
 from odradek.console.cluster.job import Job
 from odradek.console.cluster.monitor import Monitor
 from odradek.console.cluster.services import Service
@@ -26,6 +27,7 @@ from odradek.console.cluster.shown_plans import ShownPlans
 from odradek.console.cluster.status import service_locators
 from odradek.console.dead_letters.finder import QueueFinder
 from odradek.console.flow.watcher import Watcher
+from odradek.console.http.streaming import Download, Mailbox
 from odradek.console.settings import ClusterSettings
 from odradek.health.platform import Platform
 from odradek.health.sample import Sample
@@ -68,6 +70,10 @@ class Access:
         self.watchers: dict[tuple[str, str], Watcher] = {}
         self.dead_letters = QueueFinder()
         self.plans = ShownPlans()
+        self.drafts = Drafts()
+        # By their ids. The limit of streams bounds both.
+        self.mailboxes: dict[str, Mailbox] = {}
+        self.downloads: dict[str, Download] = {}
         self._task: asyncio.Task[None] | None = None
         self._http: httpx.AsyncClient | None = None
 

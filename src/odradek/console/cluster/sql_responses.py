@@ -2,36 +2,23 @@
 
 from __future__ import annotations
 
-import json
 import re
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from typing import Any, Final
 
 from odradek.base.sql_headers import OWN_CLIENT_HEADERS
 from odradek.console.errors import Failure
+from odradek.console.view.exact_json import parse_exact
 
 # With the second header, an Odradek server adds progress and warnings to the rows. ksqlDB ignores it.
 QUERY_HEADERS: Final = {"Accept": "application/vnd.ksql.v1+json", **OWN_CLIENT_HEADERS}
 LINE_BYTES_MAX: Final = 32 << 20
 
 
-class _WrittenNumber(float):
-    """`str` returns the server's digits, including the trailing zeros of a decimal."""
-
-    def __init__(self, text: str) -> None:
-        self._text = text
-
-    def __str__(self) -> str:
-        return self._text
-
-
-_DECODER: Final = json.JSONDecoder(parse_float=_WrittenNumber)
-
-
-def parse_message(line: bytes) -> dict[str, Any]:
+def parse_message(line: bytes, parse: Callable[[str], Any] = parse_exact) -> dict[str, Any]:
     """The response is a JSON array with one element per line."""
     try:
-        return dict(_DECODER.decode(line.strip(b"[], \r").decode() or "{}"))
+        return dict(parse(line.strip(b"[], \r").decode() or "{}"))
     except ValueError, TypeError, RecursionError:
         raise Failure("The SQL server sent a row that is not valid JSON", status=502) from None
 

@@ -26,7 +26,7 @@ from odradek.console.http.denials import Audited, NeededAcl, acl_of_change, acl_
 from odradek.console.http.effects import Effect
 from odradek.console.http.fields import Fields
 from odradek.console.http.prefix import PREFIX_KEY
-from odradek.console.http.streaming import Event, Stream, encoded_events
+from odradek.console.http.streaming import Event, EventStream, Stream, encoded_events
 from odradek.console.settings import ClusterSettings
 from odradek.console.view.templates import render
 from odradek.web.host import caller_of
@@ -172,7 +172,7 @@ class Page:
     def events(self, events: AsyncGenerator[Event]) -> Response:
         """Stream server-sent events."""
         chunks = encoded_events(events, lambda error: self.html("parts/failure.html", failure=self.failure(error)))
-        return Stream(chunks, self.access.interrupted, "text/event-stream", {"x-accel-buffering": "no"})
+        return EventStream(chunks, self.access.interrupted, self.access.mailboxes)
 
     def download(self, chunks: AsyncGenerator[bytes], file_name: str) -> Response:
         headers = {"content-disposition": f"attachment; filename*=UTF-8''{quote(file_name, safe='')}"}

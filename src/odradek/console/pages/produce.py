@@ -20,7 +20,7 @@ from odradek.console.http.page import Change, Page, Routes, option
 from odradek.console.pages.records import registry_option, selected_record
 from odradek.console.pages.topics import described_topic
 from odradek.console.records.encoding import encoder_of, registered_parts
-from odradek.console.records.files import IMPORT_FORMATS, NewRecord, parse_records
+from odradek.console.records.files import AUTOMATIC, IMPORT_FORMATS, NewRecord, detected_format, is_csv_export, parse_records
 from odradek.console.records.reading import TopicReader
 from odradek.console.redaction import is_redacted
 from odradek.console.view.formats import counted
@@ -157,11 +157,15 @@ def _from_base64(text: str, name: str) -> bytes:
 def import_file(page: Page) -> Change:
     form, topic = page.form, page.request.path_params["topic"]
     file_format = form.choice("format", IMPORT_FORMATS)
+    if file_format == AUTOMATIC and not form.is_draft:
+        file_format = detected_format(form.exact("file"), form.text("file.name"))
     key_encoding, encoding = ("schema" if form.flag(name) else "text" for name in ("key_schema", "schema"))
-    key_field = "" if file_format == "records" else form.text("key_field")
+    key_field = form.text("key_field")
     infers_types, notes = file_format == "csv" and form.text("cells") == "typed", list[str]()
 
     def prepare() -> list[NewRecord]:
+        if key_field and file_format == "records":
+            raise Failure("Exported records already have their keys", "Clear the key field, or choose another format.")
         options = CsvOptions(infers_types=infers_types)
         parsed = parse_records(form.required("file"), file_format, key_field, options, notes.append, has_schema=encoding == "schema")
         records = list(islice(parsed, IMPORT_RECORDS_MAX + 1))
@@ -176,6 +180,9 @@ def import_file(page: Page) -> Change:
 
     words = [*option("--key-from", key_field), *["--infer-types"] * infers_types, *_encoding_options(page, key_encoding, encoding)]
     command = page.command("produce", topic, form.text("file.name", "FILE"), "--format", file_format, *words)
+    if file_format == AUTOMATIC or (file_format == "records" and is_csv_export(form.exact("file"))):
+        # A draft has no file to detect the format from, and no command reads the console's CSV.
+        command = ""
     return Change(command=command, audit=("WRITE", "TOPIC", topic), run=run, next_url=page.url("topic", topic, "records"))
 
 

@@ -11,8 +11,9 @@ from typing import Final
 
 from starlette.responses import Response
 
+from odradek.base.errors import InvalidInput
 from odradek.base.identifiers import LATEST_TIMESTAMP
-from odradek.client import ConsumerRecord, TopicPartition
+from odradek.client import ConsumerRecord, Header, TopicPartition
 from odradek.client.connection.core.cluster import NO_LEADER, TopicDescription
 from odradek.client.dead_letters.core.letter import OwnerKind, dead_letter_of
 from odradek.client.processing.core.dead_letter import HEADER_PREFIX, TEXT_BYTES_MAX
@@ -22,13 +23,14 @@ from odradek.console.http.fields import INT64_MAX
 from odradek.console.http.page import Page, Routes, option
 from odradek.console.http.streaming import Event
 from odradek.console.pages.topics import described_topic, offsets_at
+from odradek.console.pages.transfers import offer_download
 from odradek.console.records.encoding import registered_parts
 from odradek.console.records.field_columns import field_columns
 from odradek.console.records.files import CSV_HEADER, IMPORT_FORMATS, csv_lines, json_lines
 from odradek.console.records.reading import TopicReader
 from odradek.console.records.scan import Scan
 from odradek.console.records.search import MODES, STARTS, VIEWS, Search, cursor_text, parse_search
-from odradek.console.records.values import PREVIEW_CHARACTERS, Row, shown_bytes
+from odradek.console.records.values import PREVIEW_CHARACTERS, Row, Shown, shown_bytes
 from odradek.console.view.formats import compact, counted, iso_time, number
 from odradek.records.record import Record
 
@@ -54,14 +56,16 @@ async def records(page: Page) -> Response:
         import_formats=IMPORT_FORMATS,
         registered=await registered_parts(page.access.registry, topic.name),
         stream_url=page.url("topic", topic.name, "search", **query),
-        export_url=lambda kind: page.url("topic", topic.name, "export", **{**query, "cursor": None, "live": None, "format": kind}),
+        export_url=lambda kind: page.url(
+            "topic", topic.name, "export", **{**query, "cursor": None, "back": None, "live": None, "format": kind}
+        ),
         command=_consume_command(page, topic.name, search),
     )
 
 
 def _consume_command(page: Page, topic: str, search: Search) -> str:
     start = {"newest": f"-{search.limit}", "oldest": None, "offset": search.position, "time": iso_time(search.position)}[search.start]
-    words = [*option("--from", None if search.text and search.is_backward else start), *option("--partition", search.partition)]
+    words = [*option("--from", None if search.text and search.is_newest_first else start), *option("--partition", search.partition)]
     if search.text and search.mode == "text":
         words += option("--contains", search.text)
     elif search.text and search.mode == "key":
@@ -127,9 +131,8 @@ async def _search_events(page: Page, topic: TopicDescription, search: Search) ->
         and any(end > stable[one.partition] for one, end in watermarks.items())
     ):
         notes.append("An open transaction hides the newest records until it ends.")
-    query = {**page.request.query_params, "cursor": cursor_text(scan.cursor)}
-    more = page.url("topic", topic.name, "records", **query) if scan.cursor and not search.is_live else None
-    yield "footer", page.html("records/footer.html", topic=topic, search=search, scan=scan, notes=notes, more=more)
+    links = {} if search.is_live else _page_links(page, search, scan, ends if search.is_backward else await reader.starts())
+    yield "footer", page.html("records/footer.html", topic=topic, search=search, scan=scan, notes=notes, links=links)
     if not search.is_live:
         searched = f" in {counted(scan.scanned, 'offset')}" if search.text else ""
         yield "status", f"{counted(len(scan.rows), 'match', 'matches') if search.text else counted(len(scan.rows), 'record')}{searched}"
@@ -153,7 +156,25 @@ async def _search_events(page: Page, topic: TopicDescription, search: Search) ->
             yield "status", f"Live: {counted(total, 'new offset')}{sampled}" if total else "Live: waiting for records"
 
 
+def _page_links(page: Page, search: Search, scan: Scan, limits: dict[int, int]) -> dict[str, str]:
+    """The URLs of the `previous` and the `next` page, if they exist. `limits` are the ends of the logs that the scan moves away from."""
+
+    def url(cursor: dict[int, int], side: str) -> str:
+        query = {**page.request.query_params, "cursor": cursor_text(cursor), "back": 1 if side == "previous" else None}
+        return page.url("topic", page.request.path_params["topic"], "records", **query)
+
+    ahead, opposite = ("previous", "next") if search.is_returning else ("next", "previous")
+    links = {}
+    if scan.cursor:
+        links[ahead] = url(scan.boundary, ahead)
+    if any(offset != limits[partition] for partition, offset in scan.origin.items()):
+        links[opposite] = url(scan.origin, opposite)
+    return links
+
+
 def _table_events(page: Page, topic: TopicDescription, search: Search, rows: Sequence[Row]) -> Iterator[Event]:
+    if search.is_returning:
+        rows = rows[::-1]
     columns = field_columns(rows)
     yield "head", page.html("records/head.html", columns=columns)
     yield "rows", page.html("records/rows.html", topic=topic, search=search, rows=rows, columns=columns)
@@ -171,18 +192,13 @@ async def record_detail(page: Page) -> Response:
     topic = await described_topic(page)
     reader, record = await selected_record(page, topic)
     if "download" in page.query:
-        part = page.query.choice("download", ("value", "key"))
-        return page.download(_once(getattr(record, part) or b""), f"{topic.name}-{record.partition}-{record.offset}.{part}")
+        part = page.query.choice("download", ("value", "key", "json"))
+        data = await asyncio.to_thread(json_lines, map(reader.decoder.decode, [record])) if part == "json" else getattr(record, part)
+        return page.download(_once(data or b""), f"{topic.name}-{record.partition}-{record.offset}.{part}")
 
     def render() -> Response:
         key, value = reader.decoder.detail(record)
-        headers = [
-            (
-                one.key[:PREVIEW_CHARACTERS],
-                None if one.value is None else shown_bytes(one.value, "auto", PREVIEW_CHARACTERS, len(one.value)),
-            )
-            for one in record.headers[:HEADERS_SHOWN_MAX]
-        ]
+        headers = [_shown_header(header) for header in record.headers[:HEADERS_SHOWN_MAX]]
         letter = dead_letter_of(TopicPartition(record.topic, record.partition), Record(record.offset, headers=record.headers))
         traceback = dict(record.headers).get(f"{HEADER_PREFIX}exception.stacktrace") or b""
         return page.render(
@@ -204,6 +220,14 @@ async def record_detail(page: Page) -> Response:
     return await asyncio.to_thread(render)
 
 
+def _shown_header(header: Header) -> tuple[str, Shown | None, str]:
+    """The name, the start of the value, and the whole value as text."""
+    if header.value is None:
+        return header.key, None, ""
+    shown = shown_bytes(header.value, "auto", PREVIEW_CHARACTERS, len(header.value))
+    return header.key, shown, header.value.hex(" ") if shown.kind == "hex" else header.value.decode(errors="backslashreplace")
+
+
 async def _once(data: bytes) -> AsyncGenerator[bytes]:
     yield data
 
@@ -211,7 +235,7 @@ async def _once(data: bytes) -> AsyncGenerator[bytes]:
 @routes.get("/topic/{topic}/export")
 async def export(page: Page) -> Response:
     """Every matching record from the start position on, partition by partition."""
-    topic, search = await described_topic(page), replace(parse_search(page.query), is_live=False)
+    topic, search = await described_topic(page), replace(parse_search(page.query), is_live=False, cursor=None, is_returning=False)
     file_format = page.query.choice("format", ("jsonl", "csv"))
     reader, offline = _reader(page, topic, search)
     if offline:
@@ -222,6 +246,13 @@ async def export(page: Page) -> Response:
     if first := next(((index, one.first) for index, one in ranges.items() if len(one)), None):
         await reader.check_readable(*first)
 
+    def next_chunk(matching: Iterator[ConsumerRecord]) -> bytes:
+        try:
+            return lines(map(reader.decoder.decode, _limited(matching)))
+        except InvalidInput as error:
+            detail = f"{error}\nChange the filter so that it applies to that record too, or start after the record."
+            raise Failure("The export stopped at a record that does not fit the filter", detail) from error
+
     async def chunks() -> AsyncGenerator[bytes]:
         yield CSV_HEADER if file_format == "csv" else b""
         for partition, offsets in sorted(ranges.items()):
@@ -229,10 +260,10 @@ async def export(page: Page) -> Response:
                 async for read in fetches:
                     # A compressed fetch can expand to much more than its size.
                     matching = reader.matching(read)
-                    while chunk := await asyncio.to_thread(lines, map(reader.decoder.decode, _limited(matching))):
+                    while chunk := await asyncio.to_thread(next_chunk, matching):
                         yield chunk
 
-    return page.download(chunks(), f"{topic.name}.{file_format}")
+    return offer_download(page, chunks(), f"{topic.name}.{file_format}", reader.decoder.notes)
 
 
 def _limited(records: Iterator[ConsumerRecord]) -> Iterator[ConsumerRecord]:

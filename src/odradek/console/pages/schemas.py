@@ -14,6 +14,7 @@ from typing import Any, Final
 from starlette.responses import Response
 
 from odradek.console.errors import Failure
+from odradek.console.http.effects import require_unchanged
 from odradek.console.http.page import Change, Page, Routes, command_line, option
 from odradek.console.pages.records import registry_option
 from odradek.console.view.diffs import LINES_MAX, side_by_side
@@ -21,7 +22,8 @@ from odradek.schema.compatibility import CompatibilityLevel, EarlierSchema, Inco
 from odradek.schema.formats import parse, under_policy
 from odradek.schema.parsed_schema import InvalidSchema, ParsedSchema
 from odradek.serde.registered_schema import Refusal, Schema, registered_schema_of
-from odradek.serde.registry_client import registry_path
+from odradek.serde.registry_client import RegistryClient, registry_path
+from odradek.serde.subjects.levels import change_level, read_level
 from odradek.web.timed_work import TimedWork, WorkTookTooLong
 
 routes: Final = Routes()
@@ -32,6 +34,8 @@ SUBJECTS_PER_PAGE: Final = 25
 CHECK_TIMEOUT_S: Final = 10
 SHOWN_CHARACTERS_MAX: Final = 256 << 10
 NOT_FOUND: Final = 404
+# The empty value removes the subject's own level.
+LEVELS: Final = {"": "Inherit the registry's level"} | {level.value: level.replace("_", " ").capitalize() for level in CompatibilityLevel}
 # TopicNameStrategy, with an optional registry context.
 _TOPIC_SUBJECT: Final = re.compile(r"(?::[^:]*:)?([A-Za-z0-9._-]+)-(?:value|key)")
 
@@ -45,12 +49,16 @@ class Version:
     references: list[dict[str, Any]]
 
 
-async def _call(page: Page, method: str, *path: object, query: str = "", body: object = None, is_optional: bool = False) -> Any:
-    """With `is_optional`, something that does not exist is None."""
+def _registry(page: Page) -> RegistryClient:
     registry = page.access.registry if page.request.method == "GET" else page.access.patient_registry
     if registry is None:
         raise Failure("No schema registry is configured", status=404)
-    found = await asyncio.to_thread(registry.ask, method, registry_path(*map(str, path)) + query, body)
+    return registry
+
+
+async def _call(page: Page, method: str, *path: object, query: str = "", body: object = None, is_optional: bool = False) -> Any:
+    """With `is_optional`, something that does not exist is None."""
+    found = await asyncio.to_thread(_registry(page).ask, method, registry_path(*map(str, path)) + query, body)
     if not isinstance(found, Refusal):
         return found
     if is_optional and found.status == NOT_FOUND:
@@ -114,18 +122,21 @@ async def subject_page(page: Page) -> Response:
     subject = page.query.required("subject")
     numbers = sorted(await _call(page, "GET", "subjects", subject, "versions"))
     version = await _version(page, subject, page.query.integer("version", 1) or "latest")
+    command = command_line("schema", "show", subject, "--version", version.number, *registry_option(page))
     compared = page.query.integer("compare", 1)
     old = None if compared is None else await _version(page, subject, compared)
     return page.render(
         "schemas/subject.html",
         subject=subject,
         numbers=numbers,
+        command=command,
         version=version,
         old=old,
         diff=None if old is None else await asyncio.to_thread(list, side_by_side(old.text, version.text)),
         lines_max=LINES_MAX,
         characters_max=SHOWN_CHARACTERS_MAX,
-        level=(await _config(page, subject))[0],
+        level=await asyncio.to_thread(read_level, _registry(page), subject),
+        levels=LEVELS,
         topic=_topic_of(subject),
     )
 
@@ -149,7 +160,7 @@ def _schema_body(page: Page) -> dict[str, object]:
 @routes.post("/schema/check")
 async def check(page: Page) -> Response:
     """Check a schema as the subject's next version and against each version, and list the groups that read the subject's topic."""
-    subject, body = page.form.required("subject"), _schema_body(page)
+    subject, body = page.form.name("subject"), _schema_body(page)
     numbers = sorted(await _call(page, "GET", "subjects", subject, "versions", is_optional=True) or ())
     path = ("compatibility", "subjects", subject, "versions")
     verdict = await _call(page, "POST", *path, query="?verbose=true", body=body) if numbers else {"is_compatible": True}
@@ -201,15 +212,36 @@ async def _breaks(page: Page, subject: str, body: dict[str, Any], numbers: list[
 
 @routes.action("/schema/register")
 def register(page: Page) -> Change:
-    subject = page.form.required("subject")
+    subject = page.form.name("subject")
 
     async def run() -> str:
-        found = await _call(page, "POST", "subjects", subject, "versions", body=_schema_body(page))
-        return f"Registered schema {found['id']} under {subject}."
+        body = _schema_body(page)
+        before = await _call(page, "GET", "subjects", subject, "versions", is_optional=True) or []
+        found = await _call(page, "POST", "subjects", subject, "versions", body=body)
+        # Karapace and Confluent's registry before 8.0 return only the id.
+        version = found.get("version") or (await _call(page, "POST", "subjects", subject, body=body))["version"]
+        if version in before:
+            return f"This is already version {version} of {subject}, so nothing changed. The latest version is {max(before)}."
+        return f"Registered schema {found['id']} as version {version} of {subject}."
 
     file = f"schema.{EXTENSIONS[page.form.choice('type', EXTENSIONS)]}"
     command = command_line("schema", "register", file, *option("--subject", subject), *registry_option(page))
     return Change(command=command, audit=("WRITE", "SUBJECT", subject), run=run, next_url=page.url("schema", subject=subject))
+
+
+@routes.action("/schema/compatibility")
+def change_compatibility(page: Page) -> Change:
+    subject, level = page.query.required("subject"), page.form.choice("level", LEVELS)
+
+    async def run() -> str:
+        require_unchanged(page.form, await asyncio.to_thread(read_level, _registry(page), subject), "The compatibility level")
+        before, after = await asyncio.to_thread(change_level, _registry(page), subject, level or None)
+        if before == after:
+            return f"The compatibility level of {subject} is already {after}."
+        return f"Changed the compatibility level of {subject} from {before} to {after}."
+
+    command = command_line("schema", "compatibility", subject, *(option("--level", level) or ["--inherit"]), *registry_option(page))
+    return Change(command=command, audit=("ALTER_CONFIGS", "SUBJECT", subject), run=run)
 
 
 @routes.action("/schema/delete")

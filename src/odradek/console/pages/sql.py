@@ -10,8 +10,8 @@ import asyncio
 import json
 import re
 from collections.abc import AsyncGenerator, Sequence
-from contextlib import aclosing
-from typing import Any, Final
+from contextlib import aclosing, suppress
+from typing import Any, Final, NamedTuple
 
 from starlette.responses import Response
 
@@ -20,15 +20,17 @@ from odradek.config.redaction import redacted_text
 from odradek.console.cluster.services import Service
 from odradek.console.cluster.sql_responses import QUERY_HEADERS, parse_columns, parse_message, response_lines
 from odradek.console.errors import Failure
+from odradek.console.http.effects import fingerprint
 from odradek.console.http.page import Change, Page, Routes, command_line
 from odradek.console.http.streaming import Event
-from odradek.console.pages.sql_catalog import dependencies, read_catalog, type_name
+from odradek.console.pages.sql_catalog import dependencies, read_catalog, read_sources, type_name
 from odradek.console.pages.sql_charts import DISPLAYS, chart_events
+from odradek.console.pages.sql_reviews import has_cascade, names_to_confirm, plan_drops
 from odradek.console.pages.sql_secrets import check_sources, connector_secrets
 from odradek.console.pages.sql_sharing import is_shareable, shared_parameters, without_comments
 from odradek.console.redaction import hiding, redacted_json
 from odradek.console.view.formats import counted
-from odradek.sql.answers import DIALECT_KEY, with_shown_names
+from odradek.sql.answers import DIALECT_KEY, answer_of, with_shown_names
 from odradek.sql.language.dialect import DIALECT_SETTING, TIME_ZONE_SETTING, Dialect
 from odradek.sql.language.syntax import statements as syntax
 from odradek.sql.language.syntax.parser import parse
@@ -41,6 +43,7 @@ SCRIPT_CHARACTERS_MAX: Final = 100_000
 ROWS_MAX: Final = 1_000
 LIVE_ROWS_MAX: Final = 100
 LIVE_PAUSE_S: Final = 0.1
+DOWNLOAD_FORMATS: Final = {"csv": "CSV", "jsonl": "JSON Lines", "parquet": "Parquet"}
 _QUERIES: Final = (syntax.QueryStatement, syntax.Print)
 _READS: Final = (*_QUERIES, syntax.Show, syntax.Describe, syntax.Explain, syntax.RefreshView, syntax.SetProperty, syntax.Define)
 
@@ -86,7 +89,6 @@ def cancel_query(page: Page) -> Change:
         command=command_line("sql", "--server", server.url, "-e", f"TERMINATE {backquoted(query_id)};"),
         audit=("TERMINATE", "QUERY", query_id),
         run=run,
-        next_url=page.url("sql"),
     )
 
 
@@ -99,14 +101,15 @@ async def query_page(page: Page) -> Response:
     query = next((one for one in found["queryDescriptions"] if one["id"] == query_id), None)
     if query is None:
         raise Failure(f"The query {query_id} does not exist", "It may have been terminated.", status=404)
-    return page.render("sql/query.html", query=redacted_json(query), dependencies=dependencies(query, found["queryDescriptions"]))
+    related = dependencies(query, await read_sources(sql_server(page)))
+    return page.render("sql/query.html", query=redacted_json(query), dependencies=related)
 
 
 def _script_text(page: Page) -> str:
     return page.form.exact("selection") or page.form.required("sql")
 
 
-def _script(page: Page) -> tuple[list[syntax.Statement], dict[str, str]]:
+def parse_script(page: Page) -> tuple[list[syntax.Statement], dict[str, str]]:
     """The statements to send, and the properties that the form and the script's SET statements give."""
     text = _script_text(page)
     if len(text) > SCRIPT_CHARACTERS_MAX:
@@ -153,12 +156,7 @@ def _command(page: Page, statements: Sequence[syntax.Statement], properties: dic
 
 def _name_to_confirm(page: Page, statements: Sequence[syntax.Statement]) -> str | None:
     """The name of what the script drops or terminates, or the cluster's name if that is several things."""
-    names = [
-        one.name
-        for one in statements
-        if isinstance(one, syntax.DropSource | syntax.DropDatabaseSource | syntax.DropSink | syntax.DropConnector | syntax.DropType)
-    ]
-    names += [one.query_id or "ALL" for one in statements if isinstance(one, syntax.ControlQuery) and one.action == "TERMINATE"]
+    names = names_to_confirm(statements)
     return page.cluster.name if len(names) > 1 else next(iter(names), None)
 
 
@@ -169,17 +167,22 @@ async def run_script(page: Page) -> Response:
 
 async def _events(page: Page) -> AsyncGenerator[Event]:
     yield "address", page.url("sql", **shared_parameters(page.form.exact("sql"), page.form))
-    statements, properties = _script(page)
+    statements, properties = parse_script(page)
     command, text = _command(page, statements, properties), "\n".join(one.text for one in statements)
     yield "progress", None
     if not all(isinstance(one, _READS) for one in statements):
         page.check_writable()
         yield "status", "Not run yet"
-        yield "footer", page.html("sql/review.html", statements=statements, confirm=_name_to_confirm(page, statements), command=command)
+        plan, confirm = await plan_drops(sql_server(page), statements, properties), _name_to_confirm(page, statements)
+        yield "footer", page.html("sql/review.html", statements=statements, plan=plan, confirm=confirm, command=command)
     elif isinstance(statements[0], _QUERIES):
         await check_sources(page.access, sql_server(page), statements)
         yield "footer", page.html("sql/entities.html", entities=[], command=command)
         query = statements[0]
+        if is_downloadable(query):
+            # The buttons download the query whose result is shown, even if the editor has changed since.
+            fields = {name: page.form.text(name) for name in ("earliest", "dialect", "zone")} | {"sql": _script_text(page)}
+            yield "downloads", page.html("sql/downloads.html", formats=DOWNLOAD_FORMATS, fields=fields)
         if isinstance(query, syntax.QueryStatement) and page.form.choice("show", DISPLAYS) != "table":
             events = chart_events(page, sql_server(page), query, properties)
         else:
@@ -191,18 +194,36 @@ async def _events(page: Page) -> AsyncGenerator[Event]:
         await check_sources(page.access, sql_server(page), statements)
         with hiding(secrets := await connector_secrets(page.access, statements)):
             entities = await sql_server(page).call("POST", "ksql", body={"ksql": text, "streamsProperties": properties})
-        yield "footer", page.html("sql/entities.html", entities=[_table(one, secrets) for one in entities], command=command)
+        yield (
+            "footer",
+            page.html("sql/entities.html", entities=[_shown_entity(one, secrets) for one in entities], rows_max=ROWS_MAX, command=command),
+        )
         yield "status", f"Ran {counted(len(statements), 'statement')}"
 
 
-def _table(entity: dict[str, Any], secrets: Sequence[str]) -> tuple[list[str], Any]:
-    """The columns and rows of a response that is one list of objects, or else no columns and the response as JSON."""
+def is_downloadable(statement: syntax.Statement) -> bool:
+    return isinstance(statement, syntax.QueryStatement) and statement.query.emit is None
+
+
+class _ShownEntity(NamedTuple):
+    """The response to a statement: the table or the message that the shell prints, and its JSON, which can have more."""
+
+    columns: list[str]
+    rows: Sequence[Sequence[object]]
+    message: str
+    warnings: list[str]
+    json: str
+
+
+def _shown_entity(entity: dict[str, Any], secrets: Sequence[str]) -> _ShownEntity:
+    redacted: Any = redacted_json(entity, secrets)
     omitted = ("@type", "statementText", "warnings", DIALECT_KEY)
-    shown: Any = redacted_json({name: one for name, one in with_shown_names(entity).items() if name not in omitted}, secrets)
-    rows = next(iter(shown.values()), None)
-    if len(shown) == 1 and isinstance(rows, list) and rows and all(isinstance(row, dict) for row in rows):
-        return list(dict.fromkeys(name for row in rows for name in row)), rows[:ROWS_MAX]
-    return [], json.dumps(shown, ensure_ascii=False)
+    text = json.dumps({name: value for name, value in with_shown_names(redacted).items() if name not in omitted}, ensure_ascii=False)
+    # A response of ksqlDB can lack the fields of our table.
+    with suppress(KeyError, TypeError):
+        answer = answer_of("", redacted)
+        return _ShownEntity([column.name for column in answer.columns], answer.rows, answer.message, answer.warnings, text)
+    return _ShownEntity([], [], "", [], text)
 
 
 async def _query_events(page: Page, query: syntax.Statement, properties: dict[str, str]) -> AsyncGenerator[Event]:
@@ -225,7 +246,7 @@ async def _query_events(page: Page, query: syntax.Statement, properties: dict[st
                 count += len(rows)
                 yield "prepend" if is_live else "append", page.html("sql/rows.html", columns=[], rows=shown)
                 if count > ROWS_MAX and not is_live:
-                    yield "status", f"The first {ROWS_MAX:,} rows; use the command line for all"
+                    yield "status", f"The first {ROWS_MAX:,} rows; download the result for all"
                     return
                 sampled = "; too fast to show every row" if len(shown) < len(rows) else ""
                 yield "status", f"{'Live: ' if is_live else ''}{counted(count, 'row')}{sampled}"
@@ -243,20 +264,31 @@ async def _query_events(page: Page, query: syntax.Statement, properties: dict[st
 
 @routes.action("/sql/execute")
 def execute(page: Page) -> Change:
-    statements, properties = _script(page)
+    statements, properties = parse_script(page)
 
     async def run() -> str:
         body = {"ksql": "\n".join(one.text for one in statements), "streamsProperties": properties}
         await check_sources(page.access, sql_server(page), statements)
-        with hiding(await connector_secrets(page.access, statements)):
+        if has_cascade(statements) and page.form.text("plan") != fingerprint(await plan_drops(sql_server(page), statements, properties)):
+            raise Failure(
+                "The dependents have changed since the review", "Nothing was dropped. Run the script again to review them.", status=409
+            )
+        with hiding(secrets := await connector_secrets(page.access, statements)):
             entities = await sql_server(page).call("POST", "ksql", body=body)
-        messages = [one.get("commandStatus", one).get("message") for one in entities or ()]
-        return " ".join(filter(None, messages)) or f"Ran {counted(len(statements), 'statement')}."
+        return redacted_text(_report(entities or ()), secrets) or f"Ran {counted(len(statements), 'statement')}."
 
     return Change(
         command=_command(page, statements, properties),
         audit=("EXECUTE", "SQL", ", ".join(f"{type(one).__name__} {getattr(one, 'name', '')}".strip() for one in statements)),
         run=run,
         confirm=_name_to_confirm(page, statements),
-        next_url=page.url("sql"),
     )
+
+
+def _report(entities: Sequence[dict[str, Any]]) -> str:
+    """The server's messages as sentences. Its warnings name what CASCADE has dropped."""
+    messages = []
+    for entity in entities:
+        messages.append(entity.get("commandStatus", entity).get("message"))
+        messages += [warning["message"] for warning in entity.get("warnings", ())]
+    return " ".join(message if message.endswith(".") else f"{message}." for message in messages if message)

@@ -22,7 +22,10 @@ class SourceColumn(NamedTuple):
 
 
 class Source(NamedTuple):
-    """`kind` is stream, table or view. `query_id` is the query that defines it, and `read_by` has the sources derived from it."""
+    """`kind` is stream, table or view. `query_id` is the query that defines it, and `read_by` has the sources derived from it.
+
+    `sinks` are the sinks that copy it. `readers` has the ids of the queries that read it, by the source that they write.
+    """
 
     name: str
     kind: str
@@ -30,6 +33,8 @@ class Source(NamedTuple):
     columns: list[SourceColumn]
     query_id: str | None
     read_by: list[str]
+    sinks: list[str]
+    readers: Mapping[str, str]
 
     @property
     def has_time(self) -> bool:
@@ -60,10 +65,9 @@ class Catalog(NamedTuple):
 
 async def read_catalog(server: Service) -> Catalog:
     """Raises Failure."""
-    body = {"ksql": "DESCRIBE STREAMS; DESCRIBE TABLES; SHOW PROPERTIES; SHOW TOPICS;"}
-    streams, tables, listed, shown = await server.call("POST", "ksql", body=body, headers=OWN_CLIENT_HEADERS, is_quick=True)
-    sources = list(map(_source, [*streams["sourceDescriptions"], *tables["sourceDescriptions"]]))
-    sources.sort(key=lambda source: (source.is_internal, source.name))
+    sources = await read_sources(server)
+    body = {"ksql": "SHOW PROPERTIES; SHOW TOPICS;"}
+    listed, shown = await server.call("POST", "ksql", body=body, headers=OWN_CLIENT_HEADERS, is_quick=True)
     settings = {setting["name"]: setting.get("value") for setting in listed["properties"]}
     if DIALECT_SETTING not in settings:
         return Catalog(sources, {"": _DIALECT_NAMES["ksqldb"]}, "", [])
@@ -73,28 +77,45 @@ async def read_catalog(server: Service) -> Catalog:
     return Catalog(sources, _DIALECT_NAMES | {default: f"{_DIALECT_NAMES[default]}, the server's default"}, default, topics)
 
 
+async def read_sources(server: Service) -> list[Source]:
+    """Raises Failure."""
+    body = {"ksql": "DESCRIBE STREAMS; DESCRIBE TABLES;"}
+    streams, tables = await server.call("POST", "ksql", body=body, headers=OWN_CLIENT_HEADERS, is_quick=True)
+    sources = map(_source, [*streams["sourceDescriptions"], *tables["sourceDescriptions"]])
+    return sorted(sources, key=lambda source: (source.is_internal, source.name))
+
+
 def _source(described: Mapping[str, Any]) -> Source:
     columns = [SourceColumn(field["name"], _type_text(field["schema"]), field.get("type") == "KEY") for field in described["fields"]]
     kind = "view" if described.get("isView") else described["type"].lower()
     query_id = next((query["id"] for query in described.get("writeQueries", ())), None)
-    return Source(described["name"], kind, described["topic"], columns, query_id, described.get("sourceConstraints", []))
+    read_by, sinks = described.get("sourceConstraints", []), described.get("sinks", [])
+    readers = [(written, query["id"]) for query in described.get("readQueries", ()) for written in query.get("sinks", ())]
+    return Source(described["name"], kind, described["topic"], columns, query_id, read_by, sinks, dict(readers))
 
 
 class Dependency(NamedTuple):
-    """A stream, table, view or topic, and the query that writes it, if any."""
+    """`kind` is relation, topic or sink. A relation has the query that writes it, if any."""
 
+    kind: str
     name: str
-    query_id: str | None
+    query_id: str | None = None
 
 
-def dependencies(query: Mapping[str, Any], queries: Sequence[Mapping[str, Any]]) -> dict[str, list[Dependency]]:
-    """What a query reads, and what is computed from its result. The arguments are from SHOW QUERIES EXTENDED."""
-    writers = {sink: each["id"] for each in queries for sink in each.get("sinks", ())}
-    readers = [each for each in queries if not set(query.get("sinks", ())).isdisjoint(each.get("sources", ()))]
-    return {
-        "Reads": [Dependency(name, writers.get(name)) for name in query.get("sources", ())],
-        "Read by": [Dependency(sink, each["id"]) for each in readers for sink in each.get("sinks", ())],
-    }
+def dependencies(query: Mapping[str, Any], sources: Sequence[Source]) -> dict[str, list[Dependency]]:
+    """What a query reads, and what is computed or copied from its result. `query` is from SHOW QUERIES EXTENDED."""
+    writers = {source.name: source.query_id for source in sources}
+    read_names = query.get("sources", ())
+    declared_topics = {source.topic for source in sources if source.name in read_names}
+    reads = [Dependency("relation", name, writers.get(name)) for name in read_names]
+    reads += [Dependency("topic", topic) for topic in query.get("view", {}).get("sourceTopics", ()) if topic not in declared_topics]
+    read_by = []
+    for result in sources:
+        if result.name in query.get("sinks", ()):
+            readers = {name: writers.get(name) for name in result.read_by} | dict(result.readers)
+            read_by += [Dependency("relation", name, query_id) for name, query_id in readers.items()]
+            read_by += [Dependency("sink", name) for name in result.sinks]
+    return {"Reads": reads, "Read by": read_by}
 
 
 def type_name(name: str) -> str:

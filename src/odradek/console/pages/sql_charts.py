@@ -74,7 +74,8 @@ class _Result:
 def _shortened(cell: object) -> object:
     if cell is None or isinstance(cell, int | float):
         return cell
-    return as_text(cell)[:LABEL_CHARACTERS_MAX]
+    text = as_text(cell)
+    return text if len(text) <= LABEL_CHARACTERS_MAX else f"{text[:LABEL_CHARACTERS_MAX]}…"
 
 
 async def chart_events(page: Page, server: Service, query: QueryStatement, properties: Mapping[str, str]) -> AsyncGenerator[Event]:

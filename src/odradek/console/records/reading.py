@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import AsyncGenerator, Iterator, Sequence
+from collections.abc import AsyncGenerator, Iterable, Iterator, Sequence
 from contextlib import aclosing
 from itertools import islice
 from typing import Final, final
@@ -22,6 +22,7 @@ from odradek.console.records.scan import Scan
 from odradek.console.records.search import Search, filter_of
 from odradek.console.records.values import Decoder, Row
 from odradek.console.redaction import redacted_header, redacted_value
+from odradek.records.record import Record
 from odradek.toolkit.selection.offset_finder import OffsetFinder
 from odradek.toolkit.selection.position import BEGINNING, END, Position
 
@@ -52,6 +53,10 @@ class TopicReader:
         """The last stable offsets."""
         return await self._offsets(END)
 
+    async def starts(self) -> dict[int, int]:
+        """The log start offsets."""
+        return await self._offsets(BEGINNING)
+
     async def ranges(self, ends: dict[int, int]) -> dict[int, OffsetRange]:
         """The offsets that the search covers, up to `ends`."""
         search = self._search
@@ -69,15 +74,18 @@ class TopicReader:
         for partition, window in scan.windows():
             found: deque[Row] = deque(maxlen=needed)
             before = scan.scanned
+            times_ms: list[int] = []
             async with aclosing(self.fetches(partition, window)) as fetches:
                 async for read in fetches:
                     count = needed if self._search.is_backward else needed - len(found)
-                    found += await asyncio.to_thread(self._rows, read, count, is_last=self._search.is_backward)
+                    found += await asyncio.to_thread(self._rows, read, count, times_ms, is_last=self._search.is_backward)
                     scan.scanned = before + min(read.fetched.next_offset, window.until) - window.first
                     if not self._search.is_backward and len(found) == needed:
                         break
                     yield
             scan.add(list(found))
+            if times_ms:
+                scan.reach(partition, times_ms[0] if self._search.is_backward else times_ms[-1])
             yield
 
     async def tail(self, positions: dict[int, int]) -> AsyncGenerator[tuple[list[Row], int, int]]:
@@ -100,7 +108,7 @@ class TopicReader:
                 skipped -= len(window)
                 async with aclosing(self.fetches(index, window)) as fetches:
                     async for read in fetches:
-                        rows += await asyncio.to_thread(self._rows, read, TAIL_ROWS_MAX + 1, is_last=True)
+                        rows += await asyncio.to_thread(self._rows, read, TAIL_ROWS_MAX + 1, [], is_last=True)
                         rows.sort(key=lambda row: (row.timestamp_ms, row.offset), reverse=True)
                         del rows[TAIL_ROWS_MAX + 1 :]
             positions = ends
@@ -128,16 +136,25 @@ class TopicReader:
 
     def matching(self, read: ReadBatches) -> Iterator[ConsumerRecord]:
         """The records of a fetch that match, not yet decoded. This blocks."""
-        partition, matches, decode = read.partition.partition, self.filter, self.decoder.decode
-        for one in read.records():
+        return self._matching(read.partition.partition, read.records())
+
+    def _matching(self, partition: int, records: Iterable[Record]) -> Iterator[ConsumerRecord]:
+        matches, decode = self.filter, self.decoder.decode
+        for one in records:
             value, headers = redacted_value(one.key, one.value), one.headers and tuple(map(redacted_header, one.headers))
             record = ConsumerRecord(self._topic, partition, one.offset, one.timestamp, one.key, value, headers)
             if matches is None or matches(decode(record)):
                 yield record
 
-    def _rows(self, read: ReadBatches, count: int, *, is_last: bool) -> list[Row]:
-        """The first or last `count` matches of a fetch."""
-        records = self.matching(read)
+    def _rows(self, read: ReadBatches, count: int, times_ms: list[int], *, is_last: bool) -> list[Row]:
+        """The first or last `count` matches of a fetch. The timestamp of each record that it tests is appended to `times_ms`."""
+
+        def noted() -> Iterator[Record]:
+            for record in read.records():
+                times_ms.append(record.timestamp)
+                yield record
+
+        records = self._matching(read.partition.partition, noted())
         return [self.decoder.row(record) for record in (deque(records, maxlen=count) if is_last else islice(records, count))]
 
     async def _offsets(self, position: Position) -> dict[int, int]:

@@ -24,7 +24,10 @@ _CURSOR: Final = re.compile(r"[0-9]{1,9}-[0-9]{1,19}(?:_[0-9]{1,9}-[0-9]{1,19})*
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Search:
-    """`position` is the offset or the timestamp of `start`. `cursor` has the offset at which each unfinished partition continues."""
+    """`position` is the offset or the timestamp of `start`. `cursor` has the offset at which each partition continues.
+
+    With `is_returning`, the page ends at the cursor instead of starting there.
+    """
 
     start: str
     position: int
@@ -36,10 +39,16 @@ class Search:
     is_live: bool
     has_columns: bool
     cursor: Mapping[int, int] | None
+    is_returning: bool
+
+    @property
+    def is_newest_first(self) -> bool:
+        return self.start == "newest"
 
     @property
     def is_backward(self) -> bool:
-        return self.start == "newest"
+        """Whether the scan reads from higher to lower offsets."""
+        return self.is_newest_first != self.is_returning
 
     @property
     def first(self) -> Position:
@@ -67,6 +76,7 @@ def parse_search(query: Fields) -> Search:
         is_live=is_live,
         has_columns=query.flag("columns"),
         cursor={int(one.partition("-")[0]): int(one.partition("-")[2]) for one in cursor.split("_")} if cursor else None,
+        is_returning=bool(cursor) and query.flag("back"),
     )
 
 

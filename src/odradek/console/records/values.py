@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+import codecs
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass
 from itertools import islice
 from typing import Final, final
 
-from odradek.base import long_numbers
 from odradek.base.errors import OdradekError
 from odradek.changes.envelopes import DELETE, MESSAGE, TRUNCATE, operation_of
 from odradek.client import ConsumerRecord
+from odradek.console.view.exact_json import exact_json, parse_exact
 from odradek.console.view.highlighting import hex_dump
 from odradek.serde import RegistryClient
 from odradek.serde.frame import read_frame
@@ -28,6 +29,8 @@ SPLIT_BYTES_MAX: Final = 1 << 20
 # The column of a change event's operation, and the names of the operations.
 OPERATION_COLUMN: Final = "(operation)"
 _OPERATIONS: Final = {"r": "snapshot", "c": "insert", "u": "update", DELETE: "delete", TRUNCATE: "truncate", MESSAGE: "message"}
+# The length of an escape such as \u00e9, which is longer than any literal.
+_TOKEN_CHARACTERS_MAX: Final = 6
 _NUMBER_VIEWS: Final = {"integer": integer_in, "float": float_in}
 _SCHEMA_NAMES: Final = {"AVRO": "Avro", "PROTOBUF": "Protobuf", "JSON": "JSON Schema"}
 
@@ -111,7 +114,7 @@ class Decoder:
 def _members(value: bytes | Decoded | None) -> dict[str, object]:
     """The fields of an object. Any other value has none."""
     try:
-        data = value.data if isinstance(value, Decoded) else long_numbers.loads(value or b"null")
+        data = value.data if isinstance(value, Decoded) else parse_exact((value or b"null").decode())
     except ValueError, ArithmeticError, RecursionError:
         return {}
     if not isinstance(data, dict):
@@ -133,23 +136,41 @@ def _shown_field(data: object) -> Shown:
     if data is None:
         return Shown("null")
     kind = "json" if isinstance(data, dict | list | int | float) else "text"
-    # `str` keeps the digits of a number that is too long for a float.
-    text = compact_json(data) if isinstance(data, dict | list | bool) else str(data)
+    try:
+        text = exact_json(data) if kind == "json" else str(data)
+    except RecursionError:
+        return Shown("text", "(nested too deeply)", is_cut=True)
     return Shown(kind, text[:FIELD_CHARACTERS_MAX], is_cut=len(text) > FIELD_CHARACTERS_MAX)
 
 
 def shown_bytes(data: bytes, view: str, length_max: int, size: int) -> Shown:
     head, is_cut = data[:length_max], len(data) > length_max
-    text = head.decode(errors="replace")
-    # A cut can split the last character.
-    is_binary = "\0" in text or "\ufffd" in (text[:-1] if is_cut else text)
+    # An incremental decoder holds back a character that the cut has split.
+    escaped = codecs.getincrementaldecoder("utf-8")("surrogateescape").decode(head, final=not is_cut)
+    text = escaped.encode(errors="surrogateescape").decode(errors="backslashreplace")
+    is_binary = "\0" in text or text != escaped
     if view in _NUMBER_VIEWS and (is_binary or not text.isprintable()) and (number := _NUMBER_VIEWS[view](data)) is not None:
         return Shown("text", str(number), size)
     if view == "hex" or (view != "text" and is_binary):
         head = head[: length_max // 4]
         return Shown("hex", hex_dump(head) if length_max > PREVIEW_CHARACTERS else head.hex(" "), size, len(data) > len(head))
-    is_json = view != "text" and text.lstrip()[:1] in ("{", "[") and ('"' in text if is_cut else _is_json(text))
+    is_json = view != "text" and text.lstrip()[:1] in ("{", "[") and (_starts_json(text) if is_cut else _is_json(text))
     return Shown("json" if is_json else "text", text, size, is_cut)
+
+
+def _starts_json(text: str) -> bool:
+    """Whether nothing but the cut keeps the text from being JSON. The cut can be inside a string, an escape or a literal."""
+    for completed in (text, text.rstrip("\\") + '"'):
+        try:
+            json.loads(completed)
+        except json.JSONDecodeError as error:
+            if error.pos >= len(completed) - _TOKEN_CHARACTERS_MAX:
+                return True
+        except ValueError, RecursionError:
+            return False
+        else:
+            return True
+    return False
 
 
 def _is_json(text: str) -> bool:

@@ -7,6 +7,7 @@
 //   [data-preview]             a review of a form's input, which ends when that input changes
 //   [data-stream=URL]          receives server-sent events into its `[data-slot]` elements
 //   button[data-reviews]       requests the effect of its dialog's change, also when the dialog opens
+//   [data-download]            a link, or a button with `data-fields`, whose download is reported in `#download`
 //   [data-centered]            starts scrolled to its current link, or else its first
 //   tr[data-expand]            shows the target of its link below itself
 "use strict";
@@ -21,7 +22,7 @@ const all = (selector, within = document) => [...within.querySelectorAll(selecto
 if (localStorage.theme) root.dataset.theme = localStorage.theme;
 
 // A link or a history entry can have a secret. The server gives the address without it.
-if (root.dataset.address) history.replaceState(null, "", root.dataset.address + location.hash);
+if (root.dataset.address) history.replaceState(history.state, "", root.dataset.address + location.hash);
 
 function toggleTheme() {
   const isDark = root.dataset.theme ? root.dataset.theme === "dark" : matchMedia("(prefers-color-scheme: dark)").matches;
@@ -100,10 +101,10 @@ async function fileText(file) {
   throw new RangeError(`Line ${line} of ${file.name} is not UTF-8 text. Save the file as UTF-8.`);
 }
 
-function post(url, pairs, headers = {}, signal = undefined) {
+function post(url, pairs, headers = {}, signal = undefined, keepalive = false) {
   const token = document.querySelector("meta[name=csrf-token]").content;
   headers = { "content-type": "application/json", "x-csrf-token": token, ...headers };
-  return fetch(url, { method: "POST", headers, body: JSON.stringify(pairs), signal });
+  return fetch(url, { method: "POST", headers, body: JSON.stringify(pairs), signal, keepalive });
 }
 
 // The latest request of each form, and its id. The server runs an id once, so the same request keeps its id until the server rejects it.
@@ -141,6 +142,7 @@ async function submit(form, submitter) {
       return;
     }
     const done = await response.json();
+    form.dispatchEvent(new Event("done"));
     if (done.message) sessionStorage.done = JSON.stringify(done);
     isLeaving = true;
     if (done.location) location.assign(done.location);
@@ -205,6 +207,9 @@ function showDone() {
 // Server-sent events. They are read with `fetch`, because EventSource cannot post and would restart a finished search.
 
 const streams = new WeakMap();
+const POLL_PAUSE_MS_MIN = 50;
+const POLL_PAUSE_MS_MAX = 500;
+const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 
 async function stream(panel, request, source = undefined) {
   streams.get(panel)?.abort();
@@ -219,16 +224,17 @@ async function stream(panel, request, source = undefined) {
   progress.value = 0;
   let ending = "Stopped";
   try {
-    const response = await request(controller.signal);
+    const response = await request({ "x-fragment": "1", "x-polls": "1" }, controller.signal);
     if (!response.ok) {
       ending = "Failed";
       return await showResponse(slot("failure"), response);
     }
     ending = "Disconnected";
-    for await (const [name, data] of events(response)) {
+    for await (const [name, data] of events(response, controller.signal)) {
       if (name === "end") ending = null;
       else if (name === "progress") Object.assign(progress, { hidden: data === null, value: data ?? 0 });
-      else if (name === "address") history.replaceState(null, "", data);
+      else if (name === "address") history.replaceState(history.state, "", data);
+      else if (name === "download") Object.assign(document.createElement("a"), { href: data, download: "" }).click();
       else if (name === "status") slot(name).textContent = data;
       else if (name === "prepend" || name === "append") addRows(slot("rows"), name, data);
       else {
@@ -250,16 +256,28 @@ async function stream(panel, request, source = undefined) {
   }
 }
 
-async function* events(response) {
-  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
-  let rest = "";
-  for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
-    const messages = (rest + chunk.value).split("\n\n");
-    rest = messages.pop();
-    for (const message of messages) {
-      const [name, data] = message.split("\n");
-      yield [name.slice("event: ".length), JSON.parse(data.slice("data: ".length))];
+// A browser has six connections to a host for all its tabs, so no stream keeps one. Its later events wait in a mailbox on the server.
+async function* events(response, signal) {
+  const url = `${root.dataset.cluster}events`;
+  const mailbox = ["mailbox", response.headers.get("x-mailbox")];
+  const stop = () => post(url, [mailbox, ["stop", "1"]], {}, undefined, true).catch(() => null);
+  signal.addEventListener("abort", stop);
+  addEventListener("pagehide", stop);
+  try {
+    for (let pauseMs = POLL_PAUSE_MS_MIN; response.ok; pauseMs = Math.min(1.3 * pauseMs, POLL_PAUSE_MS_MAX)) {
+      for (const message of (await response.text()).split("\n\n").filter(Boolean)) {
+        signal.throwIfAborted();
+        const [nameLine, dataLine] = message.split("\n");
+        const name = nameLine.slice("event: ".length);
+        yield [name, JSON.parse(dataLine.slice("data: ".length))];
+        if (name === "end" || name === "failure") return;
+      }
+      await pause(pauseMs);
+      response = await post(url, [mailbox], {}, signal);
     }
+  } finally {
+    signal.removeEventListener("abort", stop);
+    removeEventListener("pagehide", stop);
   }
 }
 
@@ -282,7 +300,16 @@ async function runQuery(form) {
   const pairs = await fieldsOf(form, null, false);
   pairs.push(["selection", selectedText(form.querySelector("[data-editor]"))]);
   const panel = Object.assign(document.getElementById(form.dataset.streamTo), { hidden: false });
-  stream(panel, (signal) => post(form.getAttribute("action"), pairs, {}, signal), source);
+  stream(panel, (headers, signal) => post(form.getAttribute("action"), pairs, headers, signal), source);
+}
+
+function download({ href, dataset }) {
+  const template = document.getElementById("download-template");
+  template.after(template.content);
+  const panel = document.getElementById("download");
+  const posted = (headers, signal) => post(dataset.download, Object.entries(JSON.parse(dataset.fields)), headers, signal);
+  stream(panel, href ? (headers, signal) => fetch(href, { headers, signal }) : posted);
+  panel.scrollIntoView({ block: "nearest" });
 }
 
 // Fragments
@@ -328,7 +355,10 @@ document.addEventListener("click", (event) => {
   else if (on("[data-theme-toggle]")) toggleTheme();
   else if (on("[data-previews]")) on("form").querySelector("[data-preview]")?.remove();
   else if (on("[data-stop]")) streams.get(on("[data-stream]"))?.abort();
-  else if (on(".expansion [data-replace]")) {
+  else if (on("[data-download]")) {
+    event.preventDefault();
+    download(on("[data-download]"));
+  } else if (on(".expansion [data-replace]")) {
     event.preventDefault();
     load(on(".expansion > td"), on("a").href);
   } else if (on("tr[data-expand]") && getSelection().isCollapsed) {
@@ -392,6 +422,6 @@ document.addEventListener("DOMContentLoaded", () => {
     area.scrollLeft = inner.left - outer.left - (outer.width - inner.width) / 2;
   }
   for (const panel of all("[data-stream]")) {
-    if (panel.dataset.stream) stream(panel, (signal) => fetch(panel.dataset.stream, { headers: { "x-fragment": "1" }, signal }));
+    if (panel.dataset.stream) stream(panel, (headers, signal) => fetch(panel.dataset.stream, { headers, signal }));
   }
 });

@@ -9,7 +9,7 @@ from typing import Final
 from odradek.base.name_lists import counted as counted
 from odradek.base.units import bytes_text
 from odradek.config.topic.setting_units import in_words
-from odradek.toolkit.display.shown_data import compact_json
+from odradek.console.view.exact_json import exact_json
 
 MISSING: Final = "–"
 # Control characters and bidirectional overrides, which could hide or reorder the text around them.
@@ -82,7 +82,7 @@ def exact_name(name: str) -> str:
 
 def as_text(data: object) -> str:
     """A string unchanged, and other JSON types as JSON."""
-    return data if isinstance(data, str) else compact_json(data)
+    return data if isinstance(data, str) else exact_json(data)
 
 
 def operator_label(name: str) -> str:

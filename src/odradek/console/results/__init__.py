@@ -1,0 +1,1 @@
+"""Writes the result of a SQL query as a file."""
