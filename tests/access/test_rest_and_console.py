@@ -42,6 +42,8 @@ FOLLOW, SOURCE = "POST /sql/follow", "GET /sql/source?name=WORK"
 CREATE_SINK, SINK = "POST /sql/sink", "GET /sql/sink?name=WORK"
 # No client's query is open. tests/console/test_views.py cancels a real one.
 CANCEL = "POST /sql/cancel"
+# No stream or download has been offered. tests/console/test_results_and_drafts.py has real ones.
+POLL, FETCH = "POST /events", "GET /download?id=WORK"
 # The round's topic has no dead letters. tests/console/test_over_http.py has real ones.
 RETRY, DISCARD = (f"POST /topic/{{topic}}/dead-letters/{verb}?group=WORK" for verb in ("retry", "discard"))
 # In a request, WORK stands for the name of the round's topic, group and connector.
@@ -101,11 +103,16 @@ CONSOLE = {
     "GET /schema/new?subject=WORK-value": ("", None),
     "POST /schema/check": ("topic:READ|topic:WRITE", SCHEMA),
     "POST /schema/register": ("topic:WRITE", SCHEMA),
+    "POST /schema/compatibility?subject=WORK-value": ("topic:ALTER_CONFIGS", {"level": "FULL"}),
     "POST /schema/delete?subject=WORK-value": ("topic:DELETE", {"confirm": "WORK-value"}),
     "GET /sql": ("", None),
     "GET /sources": ("", None),
     CANCEL: ("other", {"id": "query_1"}),
     "POST /sql/run": ("topic:READ", {"sql": "PRINT `WORK` FROM BEGINNING LIMIT 1;"}),
+    "POST /sql/download": ("topic:READ", {"sql": "SELECT * FROM `WORK`;", "format": "csv"}),
+    POLL: ("other", {"mailbox": "WORK"}),
+    FETCH: ("other", None),
+    **{f"POST /draft/{verb}": ("", {"id": "1", "version": "1", "text": "{}"}) for verb in ("save", "read")},
     "POST /sql/execute": ("topic:DESCRIBE", {"sql": "CREATE STREAM `WORK` (a STRING) WITH (KAFKA_TOPIC='WORK', VALUE_FORMAT='JSON');"}),
     "GET /sql/query?id=QUERY": ("other", None),
     FOLLOW: ("other", {"url": f"postgresql://user@127.0.0.1:{free_port()}/WORK"}),
@@ -371,6 +378,8 @@ def test_every_route_succeeds_with_all_permissions(site, table, request):
         assert "Schema Registry is not configured" in results.pop(FOLLOW)[1]
         for row in (SOURCE, CREATE_SINK, SINK):
             assert "does not exist" in results.pop(row)[1]
+        assert "The stream has ended" in results.pop(POLL)[1]
+        assert "The download has expired" in results.pop(FETCH)[1]
         assert "No query with id" in results.pop(CANCEL)[1]
         for row in (RETRY, DISCARD):
             assert "The list of dead letters has changed" in results.pop(row)[1]

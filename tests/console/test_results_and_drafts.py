@@ -102,6 +102,8 @@ def test_result_downloads_whole_in_each_format(platform, session):
     assert (download("csv").text, parquet.read_table(io.BytesIO(download("parquet").content)).column_names) == ('"n"\r\n', ["n"])
     query = "DROP STREAM amounts"
     assert download("csv").status_code == 400
+    query = "SELECT missing FROM amounts"
+    assert "missing" in download("csv").text
 
 
 def test_browser_downloads_the_shown_result_and_expands_a_long_cell(page):

@@ -176,7 +176,11 @@ class Page:
 
     def download(self, chunks: AsyncGenerator[bytes], file_name: str) -> Response:
         headers = {"content-disposition": f"attachment; filename*=UTF-8''{quote(file_name, safe='')}"}
-        return Stream(chunks, self.access.interrupted, "application/octet-stream", headers)
+        return Stream(chunks, self.access.interrupted, "application/octet-stream", headers, self._rejected_download)
+
+    def _rejected_download(self, error: OdradekError) -> Response:
+        failure = self.failure(error)
+        return self.render("parts/failure.html", status=failure.status, failure=failure)
 
 
 View = Callable[[Page], Awaitable[Response]]

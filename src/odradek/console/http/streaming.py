@@ -41,37 +41,61 @@ MAILBOX_BYTES_MAX: Final = 1 << 20
 
 
 class Stream(Response):
-    def __init__(self, chunks: AsyncGenerator[bytes], closed: asyncio.Event, media_type: str, headers: Mapping[str, str]) -> None:
+    """With `reject`, the response starts with its first bytes, so that an earlier error still gets its own response."""
+
+    def __init__(
+        self,
+        chunks: AsyncGenerator[bytes],
+        closed: asyncio.Event,
+        media_type: str,
+        headers: Mapping[str, str],
+        reject: Callable[[OdradekError], Response] | None = None,
+    ) -> None:
         self.status_code = 200
         self.media_type = media_type
         self.init_headers(headers)
         self._chunks = chunks
         self._closed = closed
+        self._reject = reject
+        self._has_started = False
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        await send({"type": "http.response.start", "status": self.status_code, "headers": self.raw_headers})
+        if self._reject is None:
+            await self._start(send)
         sending = asyncio.create_task(self._send_all(send))
         try:
             await _until_first(asyncio.wait([sending]), _disconnected(receive), self._closed.wait())
         finally:
             sending.cancel()
             await asyncio.wait([sending])
-        is_complete = not sending.cancelled() and sending.result()
+        error = None if sending.cancelled() else sending.result()
+        if error is not None and self._reject is not None and not self._has_started:
+            await self._reject(error)(scope, receive, send)
+            return
+        await self._start(send)
+        if error is not None:
+            # The message can quote a record.
+            log.warning("a download failed", extra={"error": type(error).__name__})
         # An interrupted download is left incomplete, so that the browser reports it as failed.
-        if is_complete or "content-disposition" not in self.headers:
+        elif not sending.cancelled() or "content-disposition" not in self.headers:
             await send({"type": "http.response.body", "body": b""})
 
-    async def _send_all(self, send: Send) -> bool:
-        """Return whether the stream is complete."""
+    async def _start(self, send: Send) -> None:
+        if not self._has_started:
+            self._has_started = True
+            await send({"type": "http.response.start", "status": self.status_code, "headers": self.raw_headers})
+
+    async def _send_all(self, send: Send) -> OdradekError | None:
+        """Return the error that has ended the stream, if any."""
         try:
             async with aclosing(self._chunks) as chunks:
                 async for chunk in chunks:
-                    await send({"type": "http.response.body", "body": chunk, "more_body": True})
+                    if chunk:
+                        await self._start(send)
+                        await send({"type": "http.response.body", "body": chunk, "more_body": True})
         except OdradekError as error:
-            # The message can quote a record.
-            log.warning("a download failed", extra={"error": type(error).__name__})
-            return False
-        return True
+            return error
+        return None
 
 
 @final
@@ -137,7 +161,7 @@ class EventStream(Stream):
         mailbox = self._mailboxes[mailbox_id] = Mailbox()
         filling = asyncio.create_task(mailbox.fill(self._chunks))
         try:
-            await send({"type": "http.response.start", "status": self.status_code, "headers": self.raw_headers})
+            await self._start(send)
             await asyncio.wait([filling], timeout=FIRST_RESPONSE_S)
             await send({"type": "http.response.body", "body": mailbox.take()})
             await _until_first(mailbox.wait_until_unused(), self._closed.wait())
