@@ -112,6 +112,10 @@ def test_each_kind_of_relation_gets_its_connector(shop):
 
     assert shop.error("DROP MATERIALIZED VIEW #_totals").startswith("Cannot drop #_totals, because these sinks depend on it: a.")
     assert "#_totals, the sink a, the sink b, the sink c." in shop.error("DROP SOURCE #")
+    plan = shop.run("EXPLAIN DROP SOURCE # CASCADE").fetchall()
+    dependents = [("drop", "materialized view", topic.lower()), *(("drop", "sink", name) for name in "abc"), ("delete", "topic", topic)]
+    assert set(plan) >= {("drop", "source", shop.name), *dependents}
+    assert f"{shop.name}.orders" in [name for _, _, name in plan]
     kept = f"Its data stays in {SHOWN}, and is no longer updated."
     assert shop.run("DROP MATERIALIZED VIEW #_totals CASCADE").warnings[0] == f"CASCADE dropped the sink a. {kept}"
     assert shop.run("DROP SINK b").message == "Dropped sink b. Its data stays in redis://cache.example, and is no longer updated."
