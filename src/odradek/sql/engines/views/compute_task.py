@@ -90,7 +90,7 @@ class ComputeTask:
     def __init__(self, view: View, node: NodeContext, state: ViewState, publisher: Publisher) -> None:
         self._view, self._node, self._context = view, node, node.context
         self._exchange = Exchange(view, node, is_reader=False)
-        self._held = publisher.held
+        self._publisher, self._held = publisher, publisher.held
         self._exchange.on_doubt = self._held.doubt
         self._items = self._size_bytes = self._runs = 0
         self._buffers = {step.number: buffer for step in view.plan.steps if (buffer := input_buffer(step)) is not None}
@@ -136,7 +136,8 @@ class ComputeTask:
             return sections[number]
 
         problems, broadcast = Problems(self._context, view.log, step.id), partial(self._exchange.broadcast, step)
-        operator = _operator(step, Resources(view.env.functions, problems, section, broadcast, self._context.now_ms, pacer), publish)
+        resources = Resources(view.env.functions, problems, section, broadcast, self._context.now_ms, pacer)
+        operator = FinalResult(step, resources, self._publisher) if isinstance(step, FinalStep) else _operator(step, resources, publish)
         return Scheduler(operator, state, step.number, pacer, closer_of(step, operator, sections, partial(state.section, step.number)))
 
     def _tick(self, now_ms: int) -> None:
@@ -342,8 +343,6 @@ def _operator(step: Step, resources: Resources, publish: Publish) -> Operator:
             return TopRows(step, resources) if step.function == "ROW_NUMBER" else TopPeers(step, resources)
         case RetentionStep():
             return Retaining(step, resources)
-        case FinalStep():
-            return FinalResult(step, resources, publish)
         case ResultStep():
             return KeyedResult(step, resources, publish) if step.is_unique else KeylessResult(step, resources, publish)
     return OneRow(step)

@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from typing import Final, NamedTuple, final
 
 from odradek.sql.engines.views.clock_bounds import lookback_ms
-from odradek.sql.engines.views.event_time.steps import FinalStep, RetentionStep
+from odradek.sql.engines.views.event_time.steps import RetentionStep
 from odradek.sql.engines.views.plan import AggregateStep, ClockStep, Flow, Input, JoinStep, ReadStep, Step, TileStep, TopStep, WindowStep
 from odradek.sql.engines.views.relations import Retention, Variable
 from odradek.sql.language.syntax.expressions import Arithmetic, Cast, Literal
@@ -96,14 +96,15 @@ class _Analysis:
             keys = step.inputs[0].keys
             self.harmful += [expiry for expiry in expiries if expiry.times.isdisjoint(keys)]
             expiries = [expiry for expiry in expiries if not expiry.times.isdisjoint(keys)]
-        if isinstance(step, AggregateStep | FinalStep | RetentionStep) and step.retention is not None:
+        # The readers of final rows do not see their expiry.
+        if isinstance(step, AggregateStep | RetentionStep) and step.retention is not None:
             time = step.retention.time
             expiries.append(Expiry(step.retention, None, frozenset([time]), {time: 0}))
         return expiries
 
     def _of_source(self, step: ReadStep) -> list[Expiry]:
         found = []
-        # Final rows in order are read as a stream, which ignores tombstones.
+        # Final rows in order are read as a stream.
         for expiry in self._expiries_of(step.source.topic) if step.source.definition.view and step.source.key is not None else ():
             time_names = {time.name for time in expiry.times}
             lead_by_name = {column.name: lead_ms for column, lead_ms in expiry.leads_ms.items()}

@@ -14,6 +14,7 @@ from typing import Final, final
 
 from odradek.sql.engines.views.doubts import Clearance
 from odradek.sql.engines.views.encoding import END, pack, row_decoder
+from odradek.sql.engines.views.event_time.steps import FinalStep
 from odradek.sql.engines.views.exchange import View
 from odradek.sql.engines.views.problems import HELD, error_counts
 from odradek.sql.engines.views.state import TaskSection, ViewState
@@ -84,9 +85,9 @@ class HeldOutput:
         self.take_back()
 
     def take_back(self) -> None:
-        """Hold the changes that the worker has not taken yet."""
+        """Hold the changes that the worker has not taken yet. A final row is right without the others, and may have expired."""
         output = self._context.output
-        if output:
+        if output and not isinstance(self._view.plan.steps[-1], FinalStep):
             output[:] = [record for record in output if record[0] != self._topic]
             self._held.writes.update({self._held.prefix + pack(key): _UNKNOWN for key in self._unsent})
             self._has_keys = self._has_keys or bool(self._unsent)

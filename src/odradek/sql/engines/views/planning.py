@@ -34,7 +34,6 @@ from odradek.sql.language.syntax.parameters import nodes_of
 from odradek.sql.language.types.schema import Column
 
 _UNORDERED: Final = "A view does not keep its rows in order. Repeat ORDER BY in the query that reads it."
-_FINAL_ROWS_EXPIRE: Final = "The retention deletes old rows, so the view's topic gets a tombstone for each."
 
 
 def result_columns(query: ast.Query, sources: Callable[[ast.SourceRef], ViewSource], functions: Functions) -> tuple[Column, ...]:
@@ -161,7 +160,7 @@ def _timed_plan(
     # The RETENTION of a WINDOW clause can need the other plan.
     if timed is None or (find_expiries(timed.steps).harmful and not is_final):
         return None
-    notices = (_UNORDERED,) * bool(query.order_by) + tuple(algebra.notices) + (_FINAL_ROWS_EXPIRE,) * (is_final and bool(retention_ms))
+    notices = (_UNORDERED,) * bool(query.order_by) + tuple(algebra.notices)
     return ViewPlan(timed.steps, columns, notices, watermark=timed.watermark)
 
 

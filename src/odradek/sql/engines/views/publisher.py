@@ -51,6 +51,13 @@ class Publisher:
                 for key, values in zip(*page, strict=True):
                     self._publish_row(key, values)
 
+    def expire(self, keys: Sequence[Row]) -> None:
+        """Delete final rows from the store. Their topic is append-only, so it gets no tombstones."""
+        for key in keys:
+            self._unwritable.update(key, is_omitted=False)
+            self._oversized.omits(key, 0)
+            self._store.write(key, None, self._context.timestamp)
+
     def _publish_page(self, keys: Sequence[Row], rows: Sequence[Row | None]) -> bool:
         """Return False, without any effect, if a row may be held or omitted, or may have been."""
         if not self.held.is_clear or self._oversized.may_have_keys or self._unwritable.may_have_keys:

@@ -114,6 +114,7 @@ _OMITTED_DEFAULTS: Final[Mapping[str, object]] = {
     "likely_format": "",
     "closings": (),
     "is_final": False,
+    "has_expiring_rows": False,
     "partition_count": 1,
     "time": None,
     "watermark": None,

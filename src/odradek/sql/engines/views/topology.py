@@ -108,6 +108,7 @@ def build_view(
 
     read = [step.source for step in plan.steps if isinstance(step, ReadStep)]
     tables = {one.topic for one in read if one.key is not None and WINDOW_COLUMNS[0].name not in one.key}
+    tables -= {source.topic for source in read if source.definition.has_expiring_rows}
 
     def add(name: str, topic: str, operator: Callable[[NodeContext], Process], stores: list[str], outputs: list[str]) -> None:
         topology.add(

@@ -67,6 +67,8 @@ class ViewInfo:
     is_renamed: bool = False
     # EMIT ON WINDOW CLOSE.
     is_final: bool = False
+    # A final view with a RETENTION. Its topic deletes records by their age, and has no tombstones.
+    has_expiring_rows: bool = False
 
 
 @dataclass(frozen=True)
@@ -172,7 +174,11 @@ class Source:
     @property
     def needs_every_key(self) -> bool:
         """Whether its topic must keep the latest record of each key. Windows are meant to expire."""
-        return self.kind == "TABLE" and self.window is None
+        return self.kind == "TABLE" and self.window is None and not self.has_expiring_rows
+
+    @property
+    def has_expiring_rows(self) -> bool:
+        return self.view is not None and self.view.has_expiring_rows
 
     @property
     def visible_columns(self) -> tuple[Column, ...]:

@@ -36,7 +36,7 @@ def topic_to_create(
     retention_ms = clause.integer("RETENTION_MS", -1, 2**63 - 1)
     # As in ksqlDB, a declared table keeps its rows by default, even if its keys are windowed.
     expires = source.window is not None and (source.is_derived or retention_ms is not None)
-    policy = "delete" if source.kind == "STREAM" else "compact,delete" if expires else "compact"
+    policy = "delete" if source.kind == "STREAM" or source.has_expiring_rows else "compact,delete" if expires else "compact"
     if policy == "compact" and retention_ms is not None:
         raise clause.error(
             "RETENTION_MS", "Invalid config variable in the WITH clause: RETENTION_MS. Non-windowed tables do not support retention."

@@ -26,6 +26,7 @@ from odradek.sql.language.syntax.statements import CreateView
 from odradek.sql.language.types.sql_types import backquoted
 from odradek.sql.runtime.ddl.command import Command, NewTopic, command_id, id_part, shown_name
 from odradek.sql.runtime.ddl.deleted_records import DeletedRecords
+from odradek.sql.runtime.ddl.final_views import topic_retention_ms
 from odradek.sql.runtime.ddl.replacing import check_input, retyping_notices, switched
 from odradek.sql.runtime.ddl.source_collations import superseded_collations
 from odradek.sql.runtime.ddl.topics import topic_to_create
@@ -200,7 +201,7 @@ def _view_query(statement: CreateView, text: str, catalog: Catalog, facts: Facts
         or former_layout
         or TopicInfo(1, max((facts.existing_topic(one).replicas for one in view.topics), default=-1))
     )
-    topic = topic_to_create(sink, clause, facts, layout)
+    topic = topic_to_create(sink, clause, facts, layout, topic_retention_ms(view))
     if view.transactions and (topic or layout).partitions > 1:
         hint = (
             "To change PARTITIONS, also set KAFKA_TOPIC to a new topic." if name in catalog.sources else "Its sources can have any number."

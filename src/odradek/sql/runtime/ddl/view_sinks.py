@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from odradek.sql.engines.streaming.environment import FOLLOWS_INPUT_TYPES, HAS_STANDARD_ENCODING, MOVES_VIEW, VIEW_PLAN, Facts
 from odradek.sql.engines.streaming.properties import WithClause, part_name
+from odradek.sql.engines.views.event_time.steps import final_retention_ms
 from odradek.sql.engines.views.plan import ViewPlan
 from odradek.sql.errors import NeedsOtherStatement, SqlError
 from odradek.sql.language.catalog.catalog import Catalog
@@ -54,9 +55,9 @@ def new_view_sink(statement: CreateView, view: ViewPlan, clause: WithClause, tex
     check_column_names(view.schema.columns, PSEUDO_NAMES)
     topic = clause.text("KAFKA_TOPIC") or (facts.setting("ksql.output.topic.name.prefix") or "") + statement.name
     sink = Source(statement.name, "TABLE", view.schema, topic, spec(view.schema.keys, True), spec(view.columns, False), statement=text)
-    return replace(
-        sink, is_read_only=True, is_derived=True, view=ViewInfo(format_query(statement.query), view.columns, is_final=statement.is_final)
-    )
+    has_expiring_rows = final_retention_ms(view.steps) is not None
+    info = ViewInfo(format_query(statement.query), view.columns, is_final=statement.is_final, has_expiring_rows=has_expiring_rows)
+    return replace(sink, is_read_only=True, is_derived=True, view=info)
 
 
 def placed(sink: Source, view: ViewPlan, clause: WithClause, catalog: Catalog, number: int) -> Source:

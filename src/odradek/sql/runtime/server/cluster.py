@@ -118,7 +118,7 @@ class Cluster:
         """Why a query that starts now cannot read whole tables from these partitions."""
         found = []
         cataloged = {table.topic for table in tables if table.upstream is not None}
-        for topic in sorted({table.topic for table in tables}):
+        for topic in sorted({table.topic for table in tables if not table.has_expiring_rows}):
             table_topic = TableTopic(self.admin, topic, checks_source=topic not in cataloged)
             warnings = await table_topic.warnings_for_new_reader([partition for partition in partitions if partition.topic == topic])
             found += [Finding(text, INCOMPLETE if cause is Cause.DELETED else None) for text, cause in warnings.items()]

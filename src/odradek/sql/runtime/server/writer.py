@@ -485,6 +485,8 @@ async def _check_view_topic(cluster: Cluster, topic: str, deployment: Deployment
         return
     if not has_run and await cluster.start_offsets(partitions) != await cluster.end_offsets(partitions):
         raise SqlError(f"The topic {topic} already has records, which would mix with the view's rows.", hint=hint)
+    if view_plan_of(deployment.query).sink.has_expiring_rows:
+        return
     if (policy := (await cluster.retention_settings(topic, ["cleanup.policy"])).get("cleanup.policy", "compact")) != "compact":
         raise SqlError(f"The topic {topic} has cleanup.policy={policy}, so it would lose the view's rows.", hint=hint)
 

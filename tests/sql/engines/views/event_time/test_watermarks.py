@@ -4,11 +4,13 @@ from datetime import UTC, datetime
 
 import pytest
 
+from odradek.sql.engines.views.encoding import row_decoder
 from odradek.sql.engines.views.event_time.lateness import late_check
 from odradek.sql.errors import SqlError
 from odradek.sql.language.dialect import Dialect
 from odradek.sql.language.rows.source_rows import record_reader
 from odradek.sql.language.syntax.formatting import format_statement
+from odradek.sql.runtime.ddl.commands import plan_command
 from odradek.sql.runtime.ddl.view_query import view_plan_of
 from odradek.sql.testing.engine import MemoryEngine
 from tests.sql.engines.views.comparison.streaming_syntax import FUNCTIONS
@@ -41,8 +43,24 @@ def send(engine, topic, *minutes, key=1):
         engine.produce(topic, None, f'{{"id": {key}, "ts": {time_ms}}}'.encode(), engine.now_ms)
 
 
+def latest_entries(engine, name, store):
+    suffix = f"{engine.catalog.materializing(name).id}-{store}-changelog"
+    records = [record for topic in engine.topics if topic.endswith(suffix) for record in engine.topics[topic].records]
+    return {key: value for key, value in {record.key: record.value for record in records}.items() if value is not None}
+
+
+def selected_rows(engine, name):
+    """SELECT reads the store."""
+    view = engine.catalog.source(name)
+    positions = [(*view.schema.keys, *view.schema.values).index(column) for column in view.visible_columns]
+    read_key, read_value = (row_decoder(column.type for column in part) for part in (view.schema.keys, view.schema.values))
+    rows = [(*read_key(key), *read_value(value)) for key, value in latest_entries(engine, name, "rows").items()]
+    return [tuple(row[position] for position in positions) for row in rows]
+
+
 def in_minutes(engine, name):
-    return [tuple((value // 1_000 - START_MS) // 60_000 if value > START_MS else value for value in row) for row in engine.rows(name)]
+    rows = selected_rows(engine, name)
+    return [tuple((value // 1_000 - START_MS) // 60_000 if value > START_MS else value for value in row) for row in rows]
 
 
 def plan_of(engine, name):
@@ -50,8 +68,9 @@ def plan_of(engine, name):
 
 
 def state_size(engine, name):
-    (topic,) = (topic for topic in engine.topics if f"VIEW_{name}_" in topic and topic.endswith("-state-changelog"))
-    return sum(value is not None for value in {record.key: record.value for record in engine.topics[topic].records}.values())
+    entries = latest_entries(engine, name, "state")
+    assert entries
+    return len(entries)
 
 
 @pytest.mark.parametrize("properties", ["", ", TIMESTAMP = 'ts'"])
@@ -177,6 +196,20 @@ def test_replacement_never_rewrites_the_topic_of_final_rows(engine):
 
     with pytest.raises(SqlError, match="cannot change the rows of EMIT ON WINDOW CLOSE"):
         engine.run(f"CREATE OR REPLACE MATERIALIZED VIEW v WITH (KAFKA_TOPIC = 'V') AS {FIVES}")
+
+
+def test_retention_deletes_final_rows_from_the_view_but_writes_no_tombstones(engine):
+    text = f"CREATE MATERIALIZED VIEW v WITH (RETENTION = '1 HOURS') AS {UNPAID.replace('payments', 'orders')} EMIT ON WINDOW CLOSE"
+    text = text.replace("p.id = o.id", "p.id = -o.id")
+    topic = plan_command(engine.parse(text), text, engine.catalog, engine.environment, 0).create_topic
+    engine.run(text)
+    for number in range(10):
+        send(engine, "orders", 30 * number, key=number + 1)
+    send(engine, "orders", 270, key=11)
+
+    assert [record.value for record in engine.topics["V"].records] == [b'{"id":%d}' % key for key in range(1, 10)]
+    assert selected_rows(engine, "V") == [(8,), (9,)]
+    assert topic.settings == {"cleanup.policy": "delete", "retention.ms": str((7 * 24 + 1) * 3_600_000)}
 
 
 def test_view_over_final_rows_closes_its_windows_and_ignores_their_expiry(engine):

@@ -11,8 +11,9 @@ from odradek.sql.engines.views.event_time.closers import Closer
 from odradek.sql.engines.views.event_time.steps import FinalStep, RetentionStep, expiry_of
 from odradek.sql.engines.views.event_time.time_index import EARLIEST, TimeIndex
 from odradek.sql.engines.views.operators.base import PAGE_ROWS, Operator, Resources, cost_of
-from odradek.sql.engines.views.operators.result import ONLY_ROW, Publish, row_digest
+from odradek.sql.engines.views.operators.result import ONLY_ROW, row_digest
 from odradek.sql.engines.views.plan import Closing
+from odradek.sql.engines.views.publisher import Publisher
 from odradek.sql.language.types.sql_types import STRING, Row
 from odradek.streams.errors import FatalError
 
@@ -58,10 +59,10 @@ class Retaining(_ClosingRows):
 class FinalResult(_ClosingRows):
     """Publishes each row once, in the order of the time. The digest in a row's id includes that time, so ids need no state."""
 
-    def __init__(self, step: FinalStep, resources: Resources, publish: Publish) -> None:
+    def __init__(self, step: FinalStep, resources: Resources, publisher: Publisher) -> None:
         super().__init__(step, resources)
         rows = step.inputs[0]
-        self._publish, self._is_unique, self._retention = publish, step.is_unique, step.retention
+        self._publisher, self._is_unique, self._retention = publisher, step.is_unique, step.retention
         self._key_of, self._width = key_getter(rows.keys), rows.key_width
         self._decode_key = row_decoder(rows.types[: self._width] if step.is_unique and self._width else [STRING])
         # With a retention, the keys of the published rows.
@@ -98,12 +99,13 @@ class FinalResult(_ClosingRows):
             if self._retention is not None:
                 self._published.section.writes.update({self._published.key(time, pack(key)): b"1" for key in new_keys})
         self._rows.section.writes.update({entry: pack(copies) for entry, copies in postponed.items()})
-        self._publish(keys, rows)
+        self._publisher.publish_all(keys, rows)
         return sum(cost_of(data) for _, data, _ in page)
 
     def _delete_expired(self, time_ms: int) -> int:
-        if self._retention is None:
+        """A row that is held is only in the store, so nothing expires until the topic has it."""
+        if self._retention is None or not self._publisher.held.is_clear:
             return 0
         expired = self._published.take(self._expiry_bound(time_ms), PAGE_ROWS)
-        self._publish([self._decode_key(data) for _, data, _ in expired], [None] * len(expired))
+        self._publisher.expire([self._decode_key(data) for _, data, _ in expired])
         return len(expired)

@@ -64,6 +64,12 @@ def expiry_of(step: FinalStep | RetentionStep) -> Closing:
     return closing._replace(lag_us=max(closing.lag_us, 0) + step.retention.span_ms * 1_000)
 
 
+def final_retention_ms(steps: Sequence[Step]) -> int | None:
+    """The RETENTION of a view with EMIT ON WINDOW CLOSE."""
+    result = steps[-1]
+    return result.retention.span_ms if isinstance(result, FinalStep) and result.retention else None
+
+
 def timed_steps(steps: Sequence[Step]) -> set[Step]:
     """Return the steps on the way from a source with a watermark to a step that uses it."""
     needed, timed = with_producers(step for step in steps if step.closings), set[Step]()
