@@ -11,6 +11,7 @@ from odradek.sql.language.catalog.catalog import Catalog
 from odradek.sql.language.catalog.sinks import Sink, TargetTables
 from odradek.sql.language.syntax.statements import ControlSink, CreateSink, DropSink, Statement, TransferOwner
 from odradek.sql.runtime.ddl.command import Command, command_id
+from odradek.sql.runtime.ddl.final_views import check_no_pending_move
 
 SINK_STATEMENTS: Final = (CreateSink, DropSink)
 _ID_LENGTH: Final = 8
@@ -42,6 +43,8 @@ def _create(statement: CreateSink, catalog: Catalog, new_id: str, target: Target
         return Command(catalog, identifier, message, message)
     wanted = _described(statement, catalog, new_id)
     if existing is None:
+        if wanted.kind == "view":
+            check_no_pending_move(wanted.relation, catalog)
         notices = []
         if wanted.kind == "view" and wanted.relation in catalog.databases:
             notices.append(f"The sink copies the view {wanted.relation}. To copy the source of that name, write FROM SOURCE.")

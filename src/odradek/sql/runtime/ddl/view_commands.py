@@ -26,7 +26,7 @@ from odradek.sql.language.syntax.statements import CreateView
 from odradek.sql.language.types.sql_types import backquoted
 from odradek.sql.runtime.ddl.command import Command, NewTopic, command_id, id_part, shown_name
 from odradek.sql.runtime.ddl.deleted_records import DeletedRecords
-from odradek.sql.runtime.ddl.final_views import topic_retention_ms
+from odradek.sql.runtime.ddl.final_views import check_no_sinks_repeat, topic_retention_ms
 from odradek.sql.runtime.ddl.replacing import check_input, retyping_notices, switched
 from odradek.sql.runtime.ddl.source_collations import superseded_collations
 from odradek.sql.runtime.ddl.topics import topic_to_create
@@ -97,6 +97,7 @@ def _replace_view(statement: CreateView, text: str, catalog: Catalog, facts: Fac
     catalog = with_topic_of(plan.sink, catalog.sources[name].topic, topic, catalog, facts)
     if not facts.is_replay:
         catalog.check_acyclic(name, query.parents)
+        check_no_sinks_repeat(name, catalog)
         check_input(query, catalog, plan.histories, DeletedRecords(facts.view_health, facts.functions))
     refresh = f"REFRESH MATERIALIZED VIEW {quoted_if_needed(name)}"
     message = f"Replacing materialized view {shown}. {refresh} waits for the switch; TERMINATE {query.id} cancels it."

@@ -1,5 +1,6 @@
 """Declarations, plans and results of views with watermarks, through the statements that users write."""
 
+import re
 from datetime import UTC, datetime
 
 import pytest
@@ -11,6 +12,7 @@ from odradek.sql.language.dialect import Dialect
 from odradek.sql.language.rows.source_rows import record_reader
 from odradek.sql.language.syntax.formatting import format_statement
 from odradek.sql.runtime.ddl.commands import plan_command
+from odradek.sql.runtime.ddl.sink_commands import plan_sink_statement
 from odradek.sql.runtime.ddl.view_query import view_plan_of
 from odradek.sql.testing.engine import MemoryEngine
 from tests.sql.engines.views.comparison.streaming_syntax import FUNCTIONS
@@ -196,6 +198,29 @@ def test_replacement_never_rewrites_the_topic_of_final_rows(engine):
 
     with pytest.raises(SqlError, match="cannot change the rows of EMIT ON WINDOW CLOSE"):
         engine.run(f"CREATE OR REPLACE MATERIALIZED VIEW v WITH (KAFKA_TOPIC = 'V') AS {FIVES}")
+
+
+def run_sink_statement(engine, text, catalog=None):
+    engine.catalog = plan_sink_statement(engine.parse(text), catalog or engine.catalog, "0" * 8, None).catalog
+
+
+@pytest.mark.parametrize("copied", ["v", "hours"])
+def test_replacement_that_would_make_a_sink_repeat_final_rows_is_rejected(engine, copied):
+    engine.run(f"CREATE MATERIALIZED VIEW v AS {FIVES} EMIT ON WINDOW CLOSE")
+    engine.run("CREATE MATERIALIZED VIEW hours AS SELECT date_trunc('hour', window_start), sum(n) FROM v GROUP BY 1 EMIT ON WINDOW CLOSE")
+    create_sink = f"CREATE SINK hook FROM {copied} INTO 'http://127.0.0.1/alerts'"
+    replace_view = f"CREATE OR REPLACE MATERIALIZED VIEW v WITH (RETENTION = '1 HOURS') AS {FIVES} EMIT ON WINDOW CLOSE"
+    run_sink_statement(engine, create_sink)
+
+    with pytest.raises(SqlError, match="send the final rows again: HOOK") as rejection:
+        engine.run(replace_view)
+
+    run_sink_statement(engine, re.search(r"DROP SINK \w+", rejection.value.hint)[0])
+    pending = plan_command(engine.parse(replace_view), replace_view, engine.catalog, engine.environment, 9).catalog
+    with pytest.raises(SqlError, match="V is being replaced"):
+        run_sink_statement(engine, create_sink, pending)
+    engine.run(replace_view)
+    run_sink_statement(engine, create_sink)
 
 
 def test_retention_deletes_final_rows_from_the_view_but_writes_no_tombstones(engine):
