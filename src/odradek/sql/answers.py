@@ -125,6 +125,8 @@ def _query(query: Entity) -> Iterable[Sequence[object]]:
     if "ageSeconds" in query:
         lines.append(f"User: {query['user'] or 'none'}, pid: {query['pid'] or 'none'}, age: {query['ageSeconds']} s")
     lines += ["Columns: " + ", ".join(f"{name} {kind}" for name, kind in _fields(query["fields"])), *query["executionPlan"].splitlines()]
+    if "watermark" in query:
+        lines.append(f"Watermark: {query['watermark']}")
     lines += [f"Error: {one['errorMessage']}" for one in query["queryErrors"]]
     return [(line,) for line in lines]
 

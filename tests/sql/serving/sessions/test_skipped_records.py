@@ -370,14 +370,27 @@ def test_array_in_a_text_column_is_its_json(platform):
 def test_late_record_is_counted_and_listed_although_a_partition_is_idle(platform):
     platform.declare()
     platform.sql.execute("ALTER STREAM clicks ADD WATERMARK FOR rowtime AS rowtime - INTERVAL '1 minute'")
-    for n, age_minutes in ((1, 30), (2, 20), (4, 30), (8, 0)):
+    for n, age_minutes in ((1, 30), (0, 20), (2, 20), (4, 30), (8, 0)):
         platform.send(n, age_ms=age_minutes * 60_000)
     platform.sql.execute("SET 'watermark.idle.partition.ms' = '100'")
-    platform.create_view("sums", "SELECT sum(n) AS n FROM clicks GROUP BY date_trunc('minute', rowtime) EMIT ON WINDOW CLOSE")
+    query = "SELECT sum(n) AS n FROM clicks GROUP BY date_trunc('minute', rowtime) EMIT ON WINDOW CLOSE"
+    platform.sql.execute(f"CREATE MATERIALIZED VIEW sums AS {query}")
 
     eventually(lambda: sorted(platform.sql.execute("SELECT n FROM sums")), [(1,), (2,)])
     warning, *others = platform.view("sums")[2:]
     assert others == []
     assert "Late records of clicks, which the view lacks: 1." in warning
     listing = warning.partition("To list them: ")[2].replace("*", "rowoffset")
-    assert [platform.read(listing), platform.read(TOTAL)] == [[(2,)], [(15,)]]
+    assert [platform.read(listing), platform.read(TOTAL)] == [[(3,)], [(15,)]]
+    assert "Run SELECT * FROM skipped_records.clicks WHERE" in platform.read("SELECT * FROM skipped_records.sums")
+    assert "held back by partition" in str(platform.read("EXPLAIN sums"))
+
+    platform.send(16, partition=1, age_ms=25 * 60_000)
+    assert "Of these, 1 arrived in a partition that had been idle" in platform.view("sums")[-1]
+    assert sorted(platform.read(listing)) == [(0,), (3,)]
+
+    platform.sql.execute("SET 'watermark.idle.partition.ms' = '600000'")
+    platform.send(32, 64, partition=1)
+    platform.send(128)
+    platform.sql.execute(f"CREATE OR REPLACE MATERIALIZED VIEW sums AS {query}")
+    assert {(1,), (2,), (16,)} <= set(platform.view("sums"))

@@ -109,6 +109,8 @@ class Environment:
     query_defaults: Collection[str] | None = None
     # Returns the keys of a topic's last records, or none if the user may not read them.
     newest_keys: Callable[[str], Sequence[bytes]] = lambda name: ()
+    # The setting watermark.idle.partition.ms, if it is given. It is not among `settings`, because it changes no plan.
+    idle_partition_ms: str | None = None
     # Opens the column reader, which is in a higher layer, for the used columns of a persistent query's source.
     open_read_ahead: Callable[[Source, Collection[str] | None, Formats], ReadAhead | None] = lambda source, used, formats: None
 
@@ -170,6 +172,10 @@ class Facts:
         given = self._env.settings.get(name)
         value: str | None = self._answer(f"setting/{name}", lambda: None if given is None or given == "" else str(given))
         return value
+
+    def idle_partition_ms(self) -> str | None:
+        given: str | None = self._answer("idle-partition-ms", lambda: self._env.idle_partition_ms)
+        return given
 
     def default_key_format(self) -> str:
         return (self.setting("ksql.persistence.default.format.key") or "KAFKA").upper()

@@ -14,6 +14,8 @@ from odradek.changes.commits.items import SEQUENCED
 from odradek.sql.engines.views.collations import check_collation_keys
 from odradek.sql.engines.views.doubts import DOUBT
 from odradek.sql.engines.views.encoding import unpack
+from odradek.sql.engines.views.event_time.idleness import FINAL_TIME
+from odradek.sql.engines.views.event_time.lateness import NO_TIME, storable_ms
 from odradek.sql.engines.views.event_time.progress import TIME_INPUT, Progress
 from odradek.sql.engines.views.event_time.results import FinalResult, Retaining
 from odradek.sql.engines.views.event_time.steps import FinalStep, RetentionStep
@@ -220,6 +222,16 @@ class ComputeTask:
             # The final rows have waited for the end of a fault.
             self._context.offset_metadata[PENDING] = 1
             self._exchange.send(self._context.partition, result, 0, [])
+        self._note_final_time()
+
+    def _note_final_time(self) -> None:
+        """The views that read this one learn from it that no row is missing, even if it writes none for a long time."""
+        watermark = self._view.plan.watermark
+        if watermark is None or not self._held.is_clear:
+            return
+        scheduler = self._schedulers[self._view.plan.steps[-1]]
+        if scheduler.is_idle and scheduler.time_ms != NO_TIME:
+            self._context.offset_metadata[FINAL_TIME] = storable_ms(scheduler.time_ms - watermark.lag_ms)
 
     def _note_backlog(self) -> None:
         for scheduler in self._schedulers.values():

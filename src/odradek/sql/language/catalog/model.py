@@ -52,6 +52,8 @@ class Watermark:
     lateness_ms: int
     # For a view: its other time columns, each with the least and the most microseconds by which it follows `column`.
     related: tuple[tuple[str, int, int | None], ...] = ()
+    # For a view: the most by which `column` of a row that it has yet to write precedes the watermark of its inputs.
+    lag_ms: int = 0
 
     @property
     def clause(self) -> WatermarkClause:

@@ -162,7 +162,11 @@ def _is_same(statement: CreateView, query: PersistentQuery | None, catalog: Cata
         return False
     if _is_outdated(query, catalog):
         return False
-    known = view_plan_of(query).statement
+    plan = view_plan_of(query)
+    # A session without the setting does not undo it.
+    if plan.view.has_watermarks and facts.idle_partition_ms() not in (None, plan.idle_partition_ms):
+        return False
+    known = plan.statement
     if known.is_final != statement.is_final:
         return False
     return known.properties == statement.properties and spelled_out(known.query) == ViewSources(catalog, facts).pin(statement.query)
@@ -229,6 +233,7 @@ def _view_query(statement: CreateView, text: str, catalog: Catalog, facts: Facts
         statement=pinned,
         source_names=tuple(one.name for one in sources),
         database=circuit_database(view, catalog),
+        idle_partition_ms=facts.idle_partition_ms() if view.has_watermarks else None,
     )
     if facts.replanned is not None:
         plan = replace(plan, bindings=inherited_bindings(view_plan_of(catalog.queries[facts.replanned]), sources))

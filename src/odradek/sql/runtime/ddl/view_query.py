@@ -49,6 +49,8 @@ class ViewQueryPlan(QueryPlan):
     has_unknown_labels: bool = False
     # The source in whose circuit it runs. Without one, it is a Streams application.
     database: str | None = None
+    # The setting watermark.idle.partition.ms, if it was given and the view has watermarks.
+    idle_partition_ms: str | None = field(default=None, compare=False)
 
     @cached_property
     def planned_inputs(self) -> dict[str, Source]:

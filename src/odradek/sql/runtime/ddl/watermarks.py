@@ -7,11 +7,17 @@ from dataclasses import replace
 from typing import Final
 
 from odradek.sql.engines.streaming.environment import HAS_WATERMARK, Facts
+from odradek.sql.engines.views.event_time.late_records import late_listing
+from odradek.sql.engines.views.event_time.steps import timed_reads
 from odradek.sql.errors import SqlError, nearest
+from odradek.sql.language.catalog.catalog import Catalog
 from odradek.sql.language.catalog.model import ROWTIME, Source, Watermark
 from odradek.sql.language.functions.standard import intervals
+from odradek.sql.language.syntax.sql_names import sql_relation
 from odradek.sql.language.syntax.watermarks import EXAMPLE, WatermarkClause, duration_text
 from odradek.sql.language.types.sql_types import BIGINT, TIMESTAMP, TIMESTAMP_TZ, TIMESTAMP_US
+from odradek.sql.runtime.ddl.replacing import feeding_views
+from odradek.sql.runtime.ddl.view_query import view_plan_of
 
 LATENESS_MS_MAX: Final = 3_650 * 86_400_000
 
@@ -23,6 +29,13 @@ def with_watermark(source: Source, clause: WatermarkClause | None, facts: Facts)
         return replace(source, watermark=None)
     _check(source, clause.column)
     return replace(source, watermark=Watermark(clause.column, _lateness_ms(clause.interval or "0")))
+
+
+def late_listings(view: str, catalog: Catalog) -> list[str]:
+    """Return the queries that list the late records which a view lacks, also through the views that it reads."""
+    reads = [step for query in feeding_views(view, catalog) for step in timed_reads(view_plan_of(query).view.steps)]
+    streams = {step.source.name for step in reads if step.source.definition.view is None}
+    return [late_listing(sql_relation(stream)) for stream in sorted(streams)]
 
 
 def _lateness_ms(interval: str) -> int:

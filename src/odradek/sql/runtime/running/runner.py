@@ -46,6 +46,7 @@ from odradek.sql.runtime.running.unread_inputs import UnreadInputs
 from odradek.sql.runtime.running.view_limits import look_up_limits
 from odradek.sql.runtime.running.view_placement import view_placement
 from odradek.sql.runtime.running.view_progress import ViewProgress
+from odradek.sql.runtime.running.view_times import view_writer
 from odradek.sql.runtime.running.view_usage import ViewUsage, directory_bytes
 from odradek.sql.runtime.server.cluster import Cluster
 from odradek.sql.runtime.server.failure_marks import LATE_MARK_NAME, LOST_MARK_NAME, failure_mark, is_repairable
@@ -475,7 +476,8 @@ class QueryRunner(Runner):
             query.view.fences.request = fences.request
         idle = None
         if isinstance(query, RunnableView) and query.view.plan.has_watermarks:
-            idle = IdlePartitions(services.cluster.admin, deployment.application_id, query.view, instance.settings[IDLE_PARTITION_MS])
+            idle_ms, writer_of = instance.settings[IDLE_PARTITION_MS], partial(view_writer, services)
+            idle = IdlePartitions(services.cluster.admin, deployment.application_id, query.view, idle_ms, writer_of)
             await idle.poll()
         await instance.start()
         self._state_path = instance.state_path

@@ -50,6 +50,7 @@ from odradek.sql.runtime.server.settings import (
 from odradek.sql.runtime.server.state import CommandRecord, Outcome, State, decode_record, replay
 from odradek.streams.runtime.cohort import Cohorts
 from odradek.streams.runtime.time_sharing import TimeSharing
+from odradek.streams.settings import IDLE_PARTITION_MS
 from odradek.web.access.access import Access
 from odradek.web.access.caller import Caller
 
@@ -149,6 +150,7 @@ class Services:
             end_offsets=lambda name: self.blocking(self._end_offsets(name)),
             source_table=lambda name: self.blocking(self.cluster.source_table(name)),
             view_health=lambda query_id: self.blocking(self.view_health(query_id)),
+            idle_partition_ms=None if (idle_ms := settings.given.get(IDLE_PARTITION_MS.name)) is None else str(idle_ms),
         )
 
     async def _end_offsets(self, topic: str) -> dict[int, int]:

@@ -37,6 +37,7 @@ from odradek.sql.runtime.databases.source_catalogs import SourceCatalogs
 from odradek.sql.runtime.ddl.view_commands import suggesting_view
 from odradek.sql.runtime.followed.versions import TableState
 from odradek.sql.runtime.running.persistent import PersistentQueries
+from odradek.sql.runtime.running.view_times import lateness_of_views
 from odradek.sql.runtime.server.errors import TooManyQueries
 from odradek.sql.runtime.server.open_queries import OpenQueries
 from odradek.sql.runtime.server.permissions import Permissions, Reads, check_login
@@ -614,6 +615,7 @@ class ClientQueries:
             plans=self.plans,
             planned=None if planned.plan.columns is None else planned,
             shared_views=statement.shared_views,
+            lateness_of_views=partial(lateness_of_views, services, catalog),
             scan_table=scan_table,
             copies=services.copies,
             followed_table=followed.state_of,

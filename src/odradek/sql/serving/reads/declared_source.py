@@ -26,7 +26,7 @@ from odradek.sql.engines.columnar.space import CopySpace
 from odradek.sql.engines.columnar.table_layout import ALL_KEYS, TableLayout
 from odradek.sql.engines.columnar.table_snapshot import Progress, TableSnapshot
 from odradek.sql.engines.columnar.table_writer import TableWriter
-from odradek.sql.engines.views.event_time.lateness import late_check
+from odradek.sql.engines.views.event_time.late_records import ViewLateness, late_check
 from odradek.sql.errors import FormatError
 from odradek.sql.language.catalog import model
 from odradek.sql.language.formats.codecs import Formats
@@ -89,7 +89,7 @@ class DeclaredSource:
         self.primary_key = source.schema.keys if source.needs_every_key and source.view is None else ()
         self.upstream = source.upstream
         self.can_skip = source.skip_subject is not None
-        self._source = source
+        self.definition = self._source = source
         self._scan_state = scan_state
         self._topics = topics
         self._formats = formats
@@ -192,13 +192,13 @@ class DeclaredSource:
             what = f"Records of {self._source.name} that cannot be read and were skipped"
             omissions.report(record, what, error.message, sqlstate=error.sqlstate)
 
-    def skipped_records(self, bounds: Bounds) -> Iterator[list[SkippedRecord]]:
+    def skipped_records(self, bounds: Bounds, views: Sequence[ViewLateness] = ()) -> Iterator[list[SkippedRecord]]:
         """Yield the records that a query of all columns cannot read, and the late ones. Call this only if `can_skip` is set."""
-        if self._source.watermark is not None:
+        if self._source.watermark is not None or views:
             # Whether a record is late depends on the earlier ones.
             bounds = Bounds(bounds.has_partition)
         ranges = self._topics.ranges(self._source.topic, bounds)
-        check, omissions, late_reason = self._record_check(), self._omissions(bounds), late_check(self._source)
+        check, omissions, late_reason = self._record_check(), self._omissions(bounds), late_check(self._source, views)
         assert omissions is not None
         for records in self._topics.records(ranges, bounds.timestamps):
             found = []

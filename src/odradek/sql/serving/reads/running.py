@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import deque
-from collections.abc import AsyncGenerator, Callable, Generator, Mapping
+from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
-from typing import Final, TypeVar, final
+from typing import Any, Final, TypeVar, final
 
 import pyarrow as pa
 
@@ -30,8 +30,10 @@ from odradek.sql.engines.adhoc.topic_source import TopicSource
 from odradek.sql.engines.adhoc.topics import Topics
 from odradek.sql.engines.columnar.space import CopySpace
 from odradek.sql.engines.duck.storage import rows_of
+from odradek.sql.engines.views.event_time.late_records import ViewLateness
 from odradek.sql.errors import LimitExceeded, SqlError, WrongType, nearest
 from odradek.sql.language.binder.names import UnknownName, matching
+from odradek.sql.language.catalog import model
 from odradek.sql.language.catalog.catalog import Catalog
 from odradek.sql.language.catalog.references import SHARED_SCHEMA, expand_views
 from odradek.sql.language.catalog.skips import SKIPPED_SCHEMA
@@ -43,6 +45,7 @@ from odradek.sql.language.syntax.queries import AllColumns, Join, Query, Select,
 from odradek.sql.language.types.schema import Column
 from odradek.sql.language.types.sql_types import BYTES
 from odradek.sql.results import Rows
+from odradek.sql.runtime.ddl.watermarks import late_listings
 from odradek.sql.serving.reads.declared_source import DeclaredSource, FollowedTable, StateScan
 from odradek.sql.serving.reads.planning import for_duckdb, translate
 from odradek.sql.serving.reads.plans import PlanCache, Planned
@@ -56,6 +59,10 @@ RESTARTS_MAX: Final = 20
 # This much of a result is held back while inferred types may still change.
 HELD_ROWS: Final = 100_000
 HELD_BYTES: Final = 16 << 20
+
+
+async def _no_views(stream: model.Source) -> Sequence[ViewLateness]:
+    return ()
 
 
 @final
@@ -86,6 +93,8 @@ class QueryContext:
     # The plan that has chosen this route, if the planner could find all sources.
     planned: Planned | None = None
     shared_views: Mapping[str, SharedResult] = field(default_factory=dict)
+    # Describes the views that drop late records of a stream.
+    lateness_of_views: Callable[[model.Source], Coroutine[Any, Any, Sequence[ViewLateness]]] = _no_views
 
 
 async def run_query(query: Query, context: QueryContext) -> Rows:
@@ -292,10 +301,17 @@ class _RunningQuery:
             if (reference.schema or "").upper() != SKIPPED_SCHEMA:
                 raise
         relation = self._relation(replace(reference, schema=None))
-        if isinstance(relation, DeclaredSource) and not relation.can_skip:
+        name, find_views = reference.written or reference.name, self._context.lateness_of_views
+        if not isinstance(relation, DeclaredSource):
+            return SkippedRecords(name, relation.skipped_records)
+        source = relation.definition
+        if not relation.can_skip:
+            if listings := late_listings(source.name, self._context.catalog):
+                message = f"The records that the view {reference.name} drops are listed with their streams."
+                raise SqlError(message, reference.position, f"Run {' '.join(listings)}")
             hint = "List those of the streams and tables that it reads."
             raise SqlError(f"{reference.name} never skips a record of its topic.", reference.position, hint)
-        return SkippedRecords(reference.written or reference.name, relation.skipped_records)
+        return SkippedRecords(name, lambda bounds: relation.skipped_records(bounds, self._bridge.call(find_views(source))))
 
     def _relation(self, reference: SourceRef) -> TopicSource | DeclaredSource:
         """Find a declared source with exactly this name, then a topic as it was written, then either in another case."""

@@ -31,6 +31,7 @@ from odradek.sql.runtime.running.retirement import unless_retired
 from odradek.sql.runtime.running.runner import Running
 from odradek.sql.runtime.running.runner_base import Runner
 from odradek.sql.runtime.running.view_progress import ViewProgress
+from odradek.sql.runtime.running.view_times import watermark_status
 from odradek.sql.runtime.running.view_usage import ViewUsage
 from odradek.sql.runtime.server.activity import OpenQuery
 from odradek.sql.runtime.server.connectors import Connectors
@@ -340,6 +341,9 @@ class Descriptions:
         described |= _circuit_plan(query.plan, runner)
         if isinstance(runner, CircuitRunner):
             described |= await self._of_circuit(runner)
+        # The watermark is the time of a record.
+        if may_read and (watermark := await watermark_status(self._services, deployment)):
+            described["watermark"] = watermark
         return {
             **described,
             "sinks": [query.sink] if query.sink else [],

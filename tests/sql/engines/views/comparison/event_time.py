@@ -22,7 +22,7 @@ from unittest.mock import patch
 
 from odradek.client import TopicPartition
 from odradek.sql.engines.views.encoding import unpack
-from odradek.sql.engines.views.event_time.idleness import Committed, IdleWatch
+from odradek.sql.engines.views.event_time.idleness import IDLE_STREAM_MS, Committed, IdleWatch
 from odradek.sql.engines.views.event_time.late_records import late_count
 from odradek.sql.engines.views.plan import ReadStep
 from odradek.sql.engines.views.problems import total_counts
@@ -213,18 +213,22 @@ def _positions(case):
 
 
 def _late_positions(case):
-    """A time counts if it is at most an hour after one that counts, or if it is the earlier or the near later of two jumps in a row."""
+    """A time counts if it is at most the lateness after one that counts, or is the earlier or the near later of two jumps in a row."""
     counted, jumps = defaultdict(list), {}
     for position, change in _positions(case):
         moment, partition = change.values[-1], position[:2]
-        newest, previous = max(counted[partition], default=None), jumps.pop(partition, None)
-        if moment is None or (newest and newest - moment > timedelta(milliseconds=case.sources[change.source].lateness_ms)):
+        newest, previous = max(counted[partition], default=None), jumps.get(partition)
+        lateness = timedelta(milliseconds=case.sources[change.source].lateness_ms)
+        if moment is None or (newest and newest - moment > lateness):
             yield position
-        elif newest and moment - newest <= timedelta(hours=1):
+            continue
+        jumps.pop(partition, None)
+        if newest and moment - newest <= lateness:
             counted[partition].append(moment)
         else:
-            if previous is not None:
-                counted[partition] += [time for time in (previous, moment) if time - min(previous, moment) <= timedelta(hours=1)]
+            is_ahead_of_timestamp = newest and previous == moment == EPOCH + timedelta(milliseconds=FUTURE_MS)
+            if previous is not None and not is_ahead_of_timestamp:
+                counted[partition] += [time for time in (previous, moment) if time - min(previous, moment) <= lateness]
             if moment not in counted[partition]:
                 jumps[partition] = moment
 
@@ -254,13 +258,14 @@ class _Tasks(shuffled._Tasks):
             self._observe()
 
     def _observe(self):
-        self._observed_ms += 5_000
+        self._observed_ms += IDLE_STREAM_MS
         self._times_ms[0] += 5_000
         committed = {
             partition: Committed(self._read[partition], self._tasks[task_id].context.offset_metadata)
             for partition, task_id in self._owners.items()
         }
-        self._watch.observe(self._observed_ms, committed, {partition: len(self._logs[partition]) for partition in self._owners})
+        ends = {partition: len(self._logs[partition]) for partition in self._owners}
+        self._watch.observe(self._observed_ms, committed, ends, wall_clock_ms=END_MS + self._observed_ms)
 
     def _pass_time(self):
         """The last commits follow three observations, after which all partitions have the time of their stream."""
@@ -319,7 +324,7 @@ class _Cluster(simulated.Cluster):
 
     def _application(self, name, settings):
         self._outcome = Outcome(self._planned, name, settings)
-        idle = IdlePartitions(self._admin, name, self._outcome.built.view, 5_000)
+        idle = IdlePartitions(self._admin, name, self._outcome.built.view, 5_000, lambda topic: None)
 
         async def poll():
             await idle.poll()
@@ -330,7 +335,7 @@ class _Cluster(simulated.Cluster):
 
     async def _caught_up(self, name, servers):
         await super()._caught_up(name, servers)
-        await asyncio.sleep(10)
+        await asyncio.sleep(IDLE_STREAM_MS / 1_000 + 10)
         return await super()._caught_up(name, servers)
 
 

@@ -1,12 +1,13 @@
 """Declarations, plans and results of views with watermarks, through the statements that users write."""
 
 import re
+from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
 
 from odradek.sql.engines.views.encoding import row_decoder
-from odradek.sql.engines.views.event_time.lateness import late_check
+from odradek.sql.engines.views.event_time.late_records import ViewLateness, late_check
 from odradek.sql.errors import SqlError
 from odradek.sql.language.dialect import Dialect
 from odradek.sql.language.rows.source_rows import record_reader
@@ -14,6 +15,7 @@ from odradek.sql.language.syntax.formatting import format_statement
 from odradek.sql.runtime.ddl.commands import plan_command
 from odradek.sql.runtime.ddl.sink_commands import plan_sink_statement
 from odradek.sql.runtime.ddl.view_query import view_plan_of
+from odradek.sql.runtime.ddl.watermarks import late_listings
 from odradek.sql.testing.engine import MemoryEngine
 from tests.sql.engines.views.comparison.streaming_syntax import FUNCTIONS
 
@@ -92,7 +94,7 @@ def test_alert_for_an_unpaid_order_is_never_taken_back(engine):
     engine.run(f"CREATE MATERIALIZED VIEW v AS {UNPAID} EMIT ON WINDOW CLOSE")
     send(engine, "orders", 0, key=1)
     send(engine, "orders", 0, key=2)
-    send(engine, "orders", 30, key=3)
+    send(engine, "orders", 30, 30, key=3)
     send(engine, "payments", 15, 16, key=1)
     assert engine.rows("V") == []
 
@@ -100,10 +102,10 @@ def test_alert_for_an_unpaid_order_is_never_taken_back(engine):
     assert [record.value for record in engine.topics["V"].records] == [b'{"id":2}']
 
 
-@pytest.mark.parametrize("minutes", [(10**6, 0, 1, 2), (0, 10**6, 1, 10**6, 2), (0, 1, 10**6, 10**6, 10**6, 2)])
-def test_far_future_times_make_no_record_late(engine, minutes):
+@pytest.mark.parametrize("minutes", [(0, 1, 55, 2), (10**6, 0, 1, 2), (0, 10**6, 1, 10**6, 2), (0, 1, 10**6, 10**6, 10**6, 2)])
+def test_future_times_make_no_record_late(engine, minutes):
     engine.run(f"CREATE MATERIALIZED VIEW v AS {FIVES} EMIT ON WINDOW CLOSE")
-    send(engine, "orders", *minutes, 7)
+    send(engine, "orders", *minutes, 7, 7)
 
     assert (in_minutes(engine, "V"), engine.failures) == ([(0, 5, 3)], [])
 
@@ -118,6 +120,37 @@ def test_late_records_can_be_listed_from_the_topic(engine):
         "Its time is more than 1 minute before that of an earlier record in its partition.",
         "Its time is NULL.",
     ]
+
+
+def test_late_records_of_a_view_with_an_earlier_watermark_are_listed(engine):
+    send(engine, "orders", 0, 10, 10, 8)
+    view = ViewLateness("v", engine.catalog.source("ORDERS").watermark, {})
+    engine.run("ALTER STREAM orders DROP WATERMARK")
+    source = engine.catalog.source("ORDERS")
+    read, reason_of = record_reader(source, engine.formats), late_check(source, [view])
+
+    assert [record.offset for record in engine.topics["orders"].records if reason_of(record, read(record))] == [3]
+
+
+def test_view_names_the_streams_that_list_its_late_records(engine):
+    engine.run(f"CREATE MATERIALIZED VIEW v AS {UNPAID} EMIT ON WINDOW CLOSE; CREATE MATERIALIZED VIEW w AS SELECT count(*) FROM v")
+    engine.run("CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM orders")
+
+    listings = [f"SELECT * FROM skipped_records.{stream} WHERE cause = 'late';" for stream in ("orders", "payments")]
+    assert [late_listings(view, engine.catalog) for view in ("V", "W", "TOTAL")] == [listings, listings, []]
+
+
+@pytest.mark.parametrize(("query", "is_replaced"), [(FIVES, True), ("SELECT count(*) FROM orders", False)])
+def test_another_idle_time_replaces_a_view_with_watermarks(engine, query, is_replaced):
+    text = f"CREATE OR REPLACE MATERIALIZED VIEW v AS {query}"
+    engine.run(text)
+    command = plan_command(engine.parse(text), text, engine.catalog, replace(engine.environment, idle_partition_ms="600000"), 1)
+
+    assert (command.start is not None) == is_replaced
+    for setting in ("600000", None):
+        assert (
+            plan_command(engine.parse(text), text, command.catalog, replace(engine.environment, idle_partition_ms=setting), 2).start is None
+        )
 
 
 def test_view_that_cannot_use_the_watermark_drops_nothing_and_has_the_plan_without_it(engine):

@@ -1,30 +1,31 @@
 """Decides which records of one partition are late. That depends only on the partition's records, so a backfill repeats each decision.
 
-A record is late if it precedes the partition's newest time by more than the lateness. A *jump* of more than an hour counts only if the
-next record jumps too, so a single wrong timestamp has no effect on other records:
+A record is late if it precedes the partition's newest time by more than the lateness. A time that is ahead by more than the lateness is a
+*jump*. It counts only if the next record jumps too, so a single wrong timestamp makes no record late that is in order. With one minute:
 
-    10:00  10:01  2099  10:02  16:00  16:01
-    -      10:01  10:01 10:02  10:02  16:01     the newest time after each record
+    10:00  10:01  10:55  10:02  10:30  16:00  16:01
+    -      10:01  10:01  10:02  10:02  10:30  16:01     the newest time after each record
 """
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, Final, final
+from typing import Final, final
 
-from odradek.sql.language.catalog.model import Source
-from odradek.sql.language.rows.source_rows import source_columns
-from odradek.sql.language.syntax.watermarks import duration_text
 from odradek.sql.language.types.sql_types import DATE, TIMESTAMP, TIMESTAMP_TZ, TIMESTAMP_US, SqlType
 from odradek.streams.records import RawRecord
 
 NO_TIME: Final = -(1 << 62)
-JUMP_MS: Final = 3_600_000
+_AHEAD_OF_TIMESTAMP_MS_MAX: Final = 3_600_000
 DAY_US: Final = 86_400_000_000
 # The time types. An integer that holds a time counts milliseconds, unless an expression has scaled it.
 UNITS_US: Final[dict[SqlType | None, int]] = {TIMESTAMP_US: 1, TIMESTAMP_TZ: 1, TIMESTAMP: 1_000, DATE: DAY_US}
+
+
+def storable_ms(time_ms: int) -> int:
+    """Offset metadata holds 64 bits."""
+    return max(min(time_ms, (1 << 63) - 1), NO_TIME)
 
 
 def in_ms(times: list[int | None], sql_type: SqlType) -> list[int | None]:
@@ -40,7 +41,7 @@ class PartitionTime:
     lateness_ms: int
     confirms_jumps: bool = True
     newest_ms: int = NO_TIME
-    # The time of the last record, if that was a jump.
+    # The time of the last record that was not late, if that was a jump.
     jump_ms: int = NO_TIME
 
     def late_indexes(self, times_ms: Sequence[int | None], records: Sequence[RawRecord]) -> list[int]:
@@ -50,36 +51,25 @@ class PartitionTime:
         for index, time_ms in enumerate(times_ms):
             if time_ms is None or time_ms < newest_ms - lateness_ms:
                 late.append(index)
-            elif time_ms > newest_ms:
-                if time_ms > newest_ms + JUMP_MS and self.confirms_jumps:
-                    newest_ms = _after_jump(newest_ms, jump_ms, time_ms, records[index].timestamp_ms)
-                    jump_ms = time_ms if time_ms > newest_ms else NO_TIME
-                    continue
-                newest_ms = time_ms
-            jump_ms = NO_TIME
+            elif time_ms > newest_ms + lateness_ms and self.confirms_jumps:
+                newest_ms = _after_jump(newest_ms, jump_ms, time_ms, lateness_ms, records[index].timestamp_ms)
+                jump_ms = time_ms if time_ms > newest_ms else NO_TIME
+            else:
+                jump_ms = NO_TIME
+                if time_ms > newest_ms:
+                    newest_ms = time_ms
         self.newest_ms, self.jump_ms = newest_ms, jump_ms
         return late
 
 
-def _after_jump(newest_ms: int, previous_ms: int, time_ms: int, timestamp_ms: int) -> int:
+def _after_jump(newest_ms: int, previous_ms: int, time_ms: int, lateness_ms: int, timestamp_ms: int) -> int:
     """A producer with a wrong field can jump many times in a row. So no jump takes the time ahead of the records' own timestamps."""
     earlier_ms, later_ms = sorted((previous_ms, time_ms))
-    if previous_ms == NO_TIME or NO_TIME < newest_ms <= timestamp_ms + JUMP_MS < earlier_ms:
+    if previous_ms == NO_TIME or NO_TIME < newest_ms <= timestamp_ms + _AHEAD_OF_TIMESTAMP_MS_MAX < earlier_ms:
         return newest_ms
-    return later_ms if later_ms <= earlier_ms + JUMP_MS else earlier_ms
+    return supported_ms(earlier_ms, later_ms, lateness_ms)
 
 
-def late_check(source: Source) -> Callable[[RawRecord, Any], str | None]:
-    """Return the function that explains why a record is late, if it is. It takes each readable record in order, with its row."""
-    watermark, column = source.watermark, source.event_time
-    if watermark is None or column is None:
-        return lambda record, row: None
-    index, partitions = source_columns(source).index(column), defaultdict[int, PartitionTime](lambda: PartitionTime(watermark.lateness_ms))
-    distance = f"more than {duration_text(watermark.lateness_ms)} " if watermark.lateness_ms else ""
-
-    def reason(record: RawRecord, row: Any) -> str | None:
-        if row is None or not partitions[record.partition].late_indexes(in_ms([row[index]], column.type), [record]):
-            return None
-        return "Its time is NULL." if row[index] is None else f"Its time is {distance}before that of an earlier record in its partition."
-
-    return reason
+def supported_ms(earlier_ms: int, later_ms: int, lateness_ms: int) -> int:
+    """The newest time that two records support."""
+    return later_ms if later_ms <= earlier_ms + lateness_ms else earlier_ms

@@ -54,8 +54,9 @@ def plan_with_watermarks(
             step.time = None
     if ending is None or not is_final:
         return TimedPlan(lowering.steps)
-    (rows,) = lowering.steps[-1].inputs
-    return TimedPlan(lowering.steps, _watermark(analysis.facts(rows.flows, rows.columns), outputs, ending.time))
+    (rows,), (closing,) = lowering.steps[-1].inputs, lowering.steps[-1].closings
+    assert closing is not None, "the time was chosen for its lag"
+    return TimedPlan(lowering.steps, _watermark(analysis.facts(rows.flows, rows.columns), outputs, ending.time, closing.lag_us))
 
 
 def _closing_time(relation: Relation, outputs: Sequence[Variable], algebra: Algebra, *, is_final: bool) -> Variable | None:
@@ -94,14 +95,15 @@ def _never_final(steps: Sequence[Step], analysis: TimeAnalysis) -> SqlError:
     return SqlError(f"{_NEVER_FINAL} no time of the result follows the watermark.", hint=hint)
 
 
-def _watermark(facts: TimeFacts, outputs: Sequence[Variable], time: Variable) -> Watermark | None:
+def _watermark(facts: TimeFacts, outputs: Sequence[Variable], time: Variable, lag_us: int) -> Watermark | None:
     """Final rows are written in the order of `time`, so a column that stays close to it is nearly in order."""
     times = [column for column in outputs if column in facts.never_null and (column.type in UNITS_US or facts.unit_us(column) == 1_000)]
-    spreads_us = {}
+    spreads_us, lags_us = {}, {}
     for column in times:
         ahead_us, back_us = facts.bound_us(column, time), facts.bound_us(time, column)
         if ahead_us is not None and back_us is not None:
             spreads_us[column.name] = ahead_us + back_us
+            lags_us[column.name] = lag_us + back_us
     if not spreads_us:
         return None
     best = next(column for column in times if spreads_us.get(column.name) == min(spreads_us.values()))
@@ -110,4 +112,4 @@ def _watermark(facts: TimeFacts, outputs: Sequence[Variable], time: Variable) ->
         for column in times
         if column.name != best.name and (back_us := facts.bound_us(best, column)) is not None
     ]
-    return Watermark(best.name, -(-spreads_us[best.name] // 1_000), tuple(related))
+    return Watermark(best.name, -(-spreads_us[best.name] // 1_000), tuple(related), -(-lags_us[best.name] // 1_000))

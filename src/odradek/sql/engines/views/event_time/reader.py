@@ -8,13 +8,12 @@ from typing import TYPE_CHECKING, Final, final
 from odradek.sql.engines.streaming.processing_log import ProcessingFailure, RecordPosition
 from odradek.sql.engines.views.event_time import late_records
 from odradek.sql.engines.views.event_time.idleness import TimeNames
-from odradek.sql.engines.views.event_time.lateness import NO_TIME, PartitionTime, in_ms
+from odradek.sql.engines.views.event_time.lateness import NO_TIME, PartitionTime, in_ms, storable_ms
 from odradek.sql.engines.views.event_time.progress import TIME_INPUT
 from odradek.sql.engines.views.exchange import View
 from odradek.sql.engines.views.plan import ReadStep
 from odradek.sql.engines.views.reader import Reader
 from odradek.sql.errors import FormatError
-from odradek.sql.language.syntax.sql_names import sql_relation
 from odradek.streams.processors.node import NodeContext
 from odradek.streams.records import RawRecord
 
@@ -22,8 +21,6 @@ if TYPE_CHECKING:
     from odradek.sql.engines.adhoc.sources import ColumnBatch
 
 _TICK_MS: Final = 1_000
-# Offset metadata holds 64 bits.
-_TIME_MS_MAX: Final = (1 << 63) - 1
 
 
 @final
@@ -70,7 +67,7 @@ class TimedReader(Reader):
             if time_ms == NO_TIME:
                 values.pop(name, None)
             else:
-                values[name] = min(time_ms, _TIME_MS_MAX)
+                values[name] = storable_ms(time_ms)
         if self._adopted_ms is not None:
             values[names.adopted] = self._adopted_ms
         if self._sent != (self._newest_ms, self._partition_count):
@@ -103,22 +100,29 @@ class TimedReader(Reader):
 
     def _drop_late(self, times: list[int | None], records: Sequence[RawRecord]) -> set[int]:
         """Report the late records, and return their indexes."""
-        times_ms = in_ms(times, self._type)
-        by_order = set(self._time.late_indexes(times_ms, records))
-        late = set(by_order)
+        times_ms, values = in_ms(times, self._type), self._context.offset_metadata
+        if (
+            self._names.first not in values
+            and (first_ms := next((time_ms for time_ms in times_ms if time_ms is not None), None)) is not None
+        ):
+            values[self._names.first] = storable_ms(first_ms)
+        late = set(self._time.late_indexes(times_ms, records))
+        by_adoption = []
         if self._adopted_ms is not None:
             floor_ms = self._adopted_ms - self._time.lateness_ms
-            late.update(index for index, time_ms in enumerate(times_ms) if time_ms is not None and time_ms < floor_ms)
+            by_adoption = [
+                index for index, time_ms in enumerate(times_ms) if time_ms is not None and time_ms < floor_ms and index not in late
+            ]
+            if by_adoption:
+                span = late_records.LateSpan(records[by_adoption[0]].offset, records[by_adoption[-1]].offset, floor_ms)
+                late_records.add_span(values, self._step.number, span)
+        late.update(by_adoption)
+        late_records.count_late(values, self._step.source.definition, count=len(late), adopted_count=len(by_adoption))
         for index in sorted(late):
-            self._report(records[index], is_listed=self._is_stream and index in by_order)
+            self._log_late(records[index])
         return late
 
-    def _report(self, record: RawRecord, *, is_listed: bool) -> None:
-        values, source = self._context.offset_metadata, sql_relation(self._step.source.name)
-        if is_listed:
-            late_records.count_listed(values, source)
-        else:
-            late_records.count_in_span(values, source, record.partition, record.offset)
+    def _log_late(self, record: RawRecord) -> None:
         message = f"Dropped the late record at offset {record.offset} of {record.topic}-{record.partition}"
         position = RecordPosition(record.topic, record.partition, record.offset)
         self._problems.log(ProcessingFailure("record", message, is_warning=True, record=position, label=message))

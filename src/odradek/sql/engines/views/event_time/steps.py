@@ -70,6 +70,10 @@ def final_retention_ms(steps: Sequence[Step]) -> int | None:
     return result.retention.span_ms if isinstance(result, FinalStep) and result.retention else None
 
 
+def timed_reads(steps: Sequence[Step]) -> list[ReadStep]:
+    return [step for step in steps if isinstance(step, ReadStep) and step.time is not None]
+
+
 def timed_steps(steps: Sequence[Step]) -> set[Step]:
     """Return the steps on the way from a source with a watermark to a step that uses it."""
     needed, timed = with_producers(step for step in steps if step.closings), set[Step]()
