@@ -1,7 +1,8 @@
 """Compares views over streams with watermarks with DuckDB over the records that were not reported as late.
 
 The streams are disordered, and have late records, records without a time, far-future times and idle partitions. Each run also checks
-which records are late, that no final row changes, and that each step's state ends within the bound that EXPLAIN shows.
+which records are late, that no final row changes or precedes its view's committed time,
+and that each step's state ends within the bound that EXPLAIN shows.
 
 python -m tests.sql.engines.views.comparison.event_time [--mode simulated] [--seeds 100] [--first SEED]
 """
@@ -22,10 +23,12 @@ from unittest.mock import patch
 
 from odradek.client import TopicPartition
 from odradek.sql.engines.views.encoding import unpack
-from odradek.sql.engines.views.event_time.idleness import IDLE_STREAM_MS, Committed, IdleWatch
+from odradek.sql.engines.views.event_time.idleness import FINAL_TIME, IDLE_STREAM_MS, Committed, IdleWatch
 from odradek.sql.engines.views.event_time.late_records import late_count
+from odradek.sql.engines.views.event_time.lateness import in_ms
 from odradek.sql.engines.views.plan import ReadStep
 from odradek.sql.engines.views.problems import total_counts
+from odradek.sql.language.rows.source_rows import record_reader, source_columns
 from odradek.sql.language.types.sql_types import TIMESTAMP_US
 from odradek.sql.runtime.running.idle_partitions import IdlePartitions
 from odradek.streams.errors import FatalError
@@ -192,6 +195,17 @@ class Outcome:
             found.append("a final row was changed")
         return found + list(self._leaks(state_records))
 
+    def early_final_times(self, planned, records, final_times_ms):
+        """`final_times_ms` has the time that the view has committed, by the number of records that it had written."""
+        sink = self.plan.sink
+        if sink.watermark is None:
+            return
+        read, index = record_reader(sink, planned._environment.formats), source_columns(sink).index(sink.event_time)
+        times_ms = in_ms([read(record)[index] for record in records], sink.event_time.type)
+        for count, final_ms in final_times_ms.items():
+            if min(times_ms[count:], default=final_ms) < final_ms:
+                yield f"a row precedes the committed time {final_ms}"
+
     def _leaks(self, records):
         entries = {(record.partition, record.key): record.value for record in records}
         counts = Counter(unpack(key[:1]) for (_, key), value in entries.items() if value is not None)
@@ -238,7 +252,7 @@ class _Tasks(shuffled._Tasks):
 
     def watch(self, outcome):
         self._watch, self._observed_ms = IdleWatch(outcome.readers, outcome.built.view.times, 5_000), 0
-        self._read = Counter()
+        self._read, self._output_topic, self.final_times_ms = Counter(), outcome.plan.sink.topic, {}
 
     def _started(self, task_id, metadata):
         task = super()._started(task_id, metadata)
@@ -254,6 +268,8 @@ class _Tasks(shuffled._Tasks):
 
     def _commit(self, task):
         super()._commit(task)
+        if FINAL_TIME in task.context.offset_metadata:
+            self.final_times_ms[len(self._logs[self._output_topic, 0])] = task.context.offset_metadata[FINAL_TIME]
         if not task.stores and self._rng.random() < 0.3:
             self._observe()
 
@@ -302,6 +318,7 @@ def run_shuffled(case, counts):
                 for topic in (plan.sink.topic, f"{name}-state-changelog")
             )
             found[name] = outcome.problems(case, planned, written, state, tasks.offset_metadata())
+            found[name] += outcome.early_final_times(planned, written, tasks.final_times_ms)
             counts.update({"late records": len(outcome.late), "records written": len(written)})
     return found | {name: [f"rejected: {error}"] for name, error in planned.rejected.items()}
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from odradek.sql.engines.views import compute_task
 from odradek.sql.engines.views.event_time.closers import RowCloser
 from odradek.sql.engines.views.event_time.progress import Progress
 from odradek.sql.engines.views.plan import Closing
@@ -33,6 +34,12 @@ def test_an_expiry_that_is_one_unit_early_is_found(monkeypatch):
 def test_a_watermark_that_ignores_slow_partitions_is_found(monkeypatch):
     monkeypatch.setattr(Progress, "_output_ms", lambda progress, step, is_local: max(progress._times_ms[step.number].values(), default=0))
     assert is_found("wrong rows", "a final row")
+
+
+@pytest.mark.slow
+def test_a_final_time_that_is_too_late_is_found(monkeypatch):
+    monkeypatch.setattr(compute_task, "storable_ms", lambda time_ms: time_ms + 60_000)
+    assert is_found("precedes the committed time")
 
 
 def test_a_leak_is_found(monkeypatch):

@@ -133,7 +133,7 @@ class IdleWatch:
                     self._grant_if_idle(step, partition, end, now_ms)
 
     def _note_pace(self, step: ReadStep, readers: Mapping[TopicPartition, Committed], time_ms: int, now_ms: int) -> None:
-        """The view's own backlog says nothing about the pace of the producers."""
+        """The view's own backlog does not show the pace of the producers."""
         if time_ms == NO_TIME:
             return
         lead_ms, name = time_ms - now_ms, TimeNames.of(step).first

@@ -145,10 +145,10 @@ class _WatermarkCheck:
             return "Its time is NULL."
         if self._partitions[record.partition].late_indexes([time_ms], [record]):
             return f"Its time is {self._distance}before that of an earlier record in its partition."
-        effects = [
-            f"{view.name or 'another view'} {'may lack' if span.is_merged else 'lacks'} it"
-            for view in self._views
-            for span in view.spans.get(record.partition, ())
-            if span.covers(record.offset, time_ms)
-        ]
-        return f"Its partition had been idle while the time advanced, so {', and '.join(dict.fromkeys(effects))}." if effects else None
+        effects = []
+        for view in self._views:
+            for span in view.spans.get(record.partition, ()):
+                if span.covers(record.offset, time_ms):
+                    verb = "may lack" if span.is_merged else "lacks"
+                    effects.append(f"{view.name or 'another view'} {verb} it")
+        return f"Its partition had been idle while the time advanced, so {', and '.join(effects)}." if effects else None
