@@ -80,7 +80,9 @@ def run(options: argparse.Namespace) -> int:
                 if tokens is None:
                     await _delete_credentials(admin, name)
                 else:
-                    tokens = await _expire_tokens(admin, options)
+                    # An Odradek controller deletes them with the old password, and Apache Kafka's leaves them to be expired.
+                    expired = await _expire_tokens(admin, options)
+                    tokens = list({token.token_id: token for token in (*tokens, *expired)}.values())
             except ClientError as error:
                 failures.append(failed(f"cannot end all logins of {name}", error, "run the command again"))
         result = "would be revoked" if options.dry_run else "partly revoked" if failures else "revoked"
