@@ -19,7 +19,6 @@ from odradek.client.admin.core.group_description import (
 )
 from odradek.client.admin.core.group_listing import CLASSIC
 from odradek.client.errors import BrokerError, ClientError
-from odradek.services.core.own_groups import bookkeeper_of
 
 if TYPE_CHECKING:
     from odradek.client.admin.admin_client import AdminClient
@@ -48,7 +47,10 @@ async def named_groups(cluster: ClusterView | AdminClient, options: argparse.Nam
     if not options.all_groups:
         return list(dict.fromkeys(named))
     listed = await cluster.list_groups(types=(CLASSIC, CONSUMER, SHARE, STREAMS) if is_any_type else (CLASSIC, CONSUMER))
-    listed = [group for group in listed if is_any_type or bookkeeper_of(group.group_id) is None]
+    if not is_any_type:
+        from odradek.services.core.own_groups import bookkeeper_of
+
+        listed = [group for group in listed if bookkeeper_of(group.group_id) is None]
     return [group.group_id for group in listed if group.protocol_type in ("", CONSUMER_PROTOCOL_TYPE) or group.type in (SHARE, STREAMS)]
 
 

@@ -22,13 +22,13 @@ from odradek.cli.topic.arguments import (
     nothing_asked,
     refused,
     results,
-    topic_settings_of,
     unset_names,
 )
 from odradek.cli.topic.create import count
 from odradek.cli.topic.grow import repartitioning_warnings
 from odradek.cli.topic.other_copies import copy_notes
 from odradek.cli.topic.protection import add_force_argument, check_alteration
+from odradek.cli.topic.settings import topic_settings_of
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.replica_mover import start_moves
 from odradek.client.connection.core.cluster import TopicDescription

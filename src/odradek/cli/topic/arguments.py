@@ -7,14 +7,12 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from odradek.base.error_codes import ErrorCode
-from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.cluster_command import Report, failed
 from odradek.cli.common.partition_arguments import refuse_undescribed
 from odradek.cli.output.table import lines_of
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.client.connection.core.cluster import Cluster, TopicDescription
 from odradek.client.errors import BrokerError, ClientError
-from odradek.config.topic.setting_units import without_unit
 
 _HELP_BY_CODE: Final[Mapping[int, str]] = {
     ErrorCode.TOPIC_ALREADY_EXISTS: "--if-not-exists skips existing topics",
@@ -43,17 +41,6 @@ def described_topics(cluster: Cluster, names: Sequence[str]) -> dict[str, TopicD
         topic = cluster.topics.get(name)
         refuse_undescribed(name, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if topic is None else topic.error_code)
     return {name: cluster.topics[name] for name in names}
-
-
-def topic_settings_of(assignments: Sequence[str]) -> dict[str, str]:
-    """Parse `--set` options, whose durations and sizes can have units. Raises CommandFailed."""
-    settings = {}
-    for name, text in parse_assignments(assignments, option="--set").items():
-        try:
-            settings[name] = without_unit(name, text)
-        except ValueError as error:
-            raise CommandFailed(f"--set {name}: {error}", code=ExitCode.WRONG_USAGE) from None
-    return settings
 
 
 def unset_names(text: str) -> list[str]:

@@ -6,7 +6,8 @@ import argparse
 
 from odradek.base.error_codes import ErrorCode
 from odradek.cli.common.cluster_command import Report, add_cluster_arguments, perform
-from odradek.cli.topic.arguments import add_topic_arguments, refused, results, topic_settings_of
+from odradek.cli.topic.arguments import add_topic_arguments, refused, results
+from odradek.cli.topic.settings import topic_settings_of
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.topic_calls import DEFAULT, NewTopic
 from odradek.client.errors import BrokerError
