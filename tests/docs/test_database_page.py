@@ -266,5 +266,5 @@ def test_views_of_declared_tables_equal_the_database_in_psql_and_in_a_jdbc_sink(
     # The lag reaches 0 after the results are visible.
     wait_until(
         lambda: httpx.get(f"{pipeline.url(CONSOLE)}/c/local/sources", timeout=60).text,
-        accept=lambda page: "revenue Running Done 0" in " ".join(re.sub(r"<[^>]*>", " ", page).split()),
+        accept=lambda page: "revenue Running 0 " in " ".join(re.sub(r"<[^>]*>", " ", page).split()),
     )
