@@ -73,7 +73,8 @@ def _integer_key(connection: Connection, table: TableName | None, selection: Sel
     key: list[str] = []
     if table is not None:
         key = sqlalchemy.inspect(connection).get_pk_constraint(table.name, table.schema)["constrained_columns"]
-    integers = [one.name for one in selection.columns if one.name in key and one.schema is not None and _is_integer(one.schema)]
+    key_columns = [column for column in selection.columns if column.name in key]
+    integers = [column.name for column in key_columns if column.schema is not None and _is_integer(column.schema)]
     if len(integers) != 1:
         raise ConnectError(f"the primary key of {selection.label} does not have exactly one integer column: set incrementing.column.name")
     return integers[0]
@@ -97,7 +98,7 @@ def list_tables(database: Database, settings: JdbcSourceSettings) -> tuple[Table
     if not only_schema and not (database.is_mysql and settings.table_include_list):
         others = (name for name in inspector.get_schema_names() if name not in (home, "information_schema"))
         schemas += filter(selection.needs_schema, others)
-    kinds = {one.upper() for one in settings.table_types}
+    kinds = {kind.upper() for kind in settings.table_types}
     found = []
     for schema in schemas:
         names = inspector.get_table_names(schema) if kinds & {"TABLE", "PARTITIONED TABLE"} else []

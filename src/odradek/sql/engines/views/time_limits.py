@@ -18,6 +18,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from odradek.base.java.calendar import DAY_MS
 from odradek.sql.engines.views.algebra import Algebra
 from odradek.sql.engines.views.clock_bounds import slack_ms
+from odradek.sql.engines.views.event_time.lateness import UNITS_US
 from odradek.sql.engines.views.event_time.steps import FinalStep, RetentionStep, expiry_of
 from odradek.sql.engines.views.operators.clock import bound_function, bound_test
 from odradek.sql.engines.views.plan import AggregateStep, ClockStep, ExplodeStep, ReadStep, Stage, Step, TopStep, ViewPlan, WindowStep
@@ -29,18 +30,11 @@ from odradek.sql.language.codegen.compiler import EvaluationError, compile_value
 from odradek.sql.language.functions.registry import Functions
 from odradek.sql.language.syntax.expressions import Arithmetic, Expression, FunctionCall, IsNull, rewrite, walk
 from odradek.sql.language.syntax.formatting import format_expression
-from odradek.sql.language.types.sql_types import BIGINT, DATE, INTEGER, TIMESTAMP, TIMESTAMP_TZ, TIMESTAMP_US, SqlType
+from odradek.sql.language.types.sql_types import BIGINT, INTEGER, SqlType
 
 _Limiting: TypeAlias = ClockStep | AggregateStep | RetentionStep | FinalStep
 
-_UNITS_US: Final[Mapping[SqlType, int]] = {
-    TIMESTAMP_US: 1,
-    TIMESTAMP_TZ: 1,
-    TIMESTAMP: 1_000,
-    BIGINT: 1_000,
-    INTEGER: 1_000,
-    DATE: 1_000 * DAY_MS,
-}
+_UNITS_US: Final = UNITS_US | {BIGINT: 1_000, INTEGER: 1_000}
 # Columns that each use the previous one twice would otherwise double an expression at every level.
 _NODES_MAX: Final = 200
 _FUTURE_MS_MAX: Final = 400 * DAY_MS

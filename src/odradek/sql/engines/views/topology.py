@@ -17,7 +17,7 @@ from odradek.sql.engines.views.exchange import TOPIC, View
 from odradek.sql.engines.views.indexes import stored_sort_key
 from odradek.sql.engines.views.plan import ReadStep, ViewPlan
 from odradek.sql.engines.views.publisher import ROWS, Publisher
-from odradek.sql.engines.views.reader import open_reader
+from odradek.sql.engines.views.reader import Reader, open_reader
 from odradek.sql.engines.views.state import ViewStateSpec
 from odradek.sql.engines.views.transactions.readers import open_readers
 from odradek.sql.language.catalog.model import WINDOW_COLUMNS, Source
@@ -128,12 +128,16 @@ def build_view(
     return RunnableView(_Application(topology, settings), table, view)
 
 
+def _open_reader(view: View, step: ReadStep, node: NodeContext) -> Reader:
+    if step.time is not None:
+        return TimedReader(view, step, node)
+    return open_reader(view, step, node)
+
+
 def _reading(view: View, topic: str, node: NodeContext) -> Process:
     steps = [step for step in view.plan.steps if isinstance(step, ReadStep) and step.source.topic == topic]
     log = view.plan.transactions
-    readers = (
-        open_readers(view, steps, node, log) if log else [(TimedReader if step.time else open_reader)(view, step, node) for step in steps]
-    )
+    readers = open_readers(view, steps, node, log) if log else [_open_reader(view, step, node) for step in steps]
     timed_readers = [reader for reader in readers if isinstance(reader, TimedReader)]
 
     def process(key: None, records: Iterator[RawRecord]) -> None:

@@ -30,7 +30,9 @@ def storable_ms(time_ms: int) -> int:
 
 def in_ms(times: list[int | None], sql_type: SqlType) -> list[int | None]:
     unit_us = UNITS_US.get(sql_type, 1_000)
-    return times if unit_us == 1_000 else [None if time is None else time * unit_us // 1_000 for time in times]
+    if unit_us == 1_000:
+        return times
+    return [None if time is None else time * unit_us // 1_000 for time in times]
 
 
 @final
