@@ -1,4 +1,4 @@
-"""Gives a step the closer that its `closings` call for."""
+"""Gives a step with `closings` its closer, and its operator if only plans with watermarks have that step."""
 
 from __future__ import annotations
 
@@ -7,16 +7,29 @@ from typing import Final
 
 from odradek.sql.engines.views.encoding import pack
 from odradek.sql.engines.views.event_time.closers import Closer, GroupCloser, HistoryCloser, RowCloser, SessionCloser, StoredRows
+from odradek.sql.engines.views.event_time.results import FinalResult, Retaining
+from odradek.sql.engines.views.event_time.steps import FinalStep, RetentionStep
 from odradek.sql.engines.views.event_time.time_index import TimeIndex
-from odradek.sql.engines.views.operators.base import Operator
+from odradek.sql.engines.views.operators.base import Operator, Resources
 from odradek.sql.engines.views.operators.join import Join
 from odradek.sql.engines.views.operators.stored_calls import StoredCalls
 from odradek.sql.engines.views.operators.window import Window
 from odradek.sql.engines.views.plan import AggregateStep, Step, WindowStep
+from odradek.sql.engines.views.publisher import Publisher
 from odradek.sql.engines.views.state import Section
 
 # The section of the time index of each input. Operators and the scheduler use the numbers above these.
 _INDEXES: Final = (-5, -6)
+
+
+def timed_operator(step: Step, resources: Resources, publisher: Publisher) -> Operator | None:
+    """Return None unless the step is one of `steps`."""
+    match step:
+        case FinalStep():
+            return FinalResult(step, resources, publisher)
+        case RetentionStep():
+            return Retaining(step, resources)
+    return None
 
 
 def closer_of(step: Step, operator: Operator, opened: Mapping[int, Section], open_section: Callable[[int], Section]) -> Closer | None:
