@@ -17,9 +17,8 @@ from odradek.sql.engines.views.encoding import unpack
 from odradek.sql.engines.views.event_time.idleness import FINAL_TIME
 from odradek.sql.engines.views.event_time.lateness import NO_TIME, storable_ms
 from odradek.sql.engines.views.event_time.progress import TIME_INPUT, Progress
-from odradek.sql.engines.views.event_time.results import FinalResult, Retaining
-from odradek.sql.engines.views.event_time.steps import FinalStep, RetentionStep
-from odradek.sql.engines.views.event_time.wiring import closer_of
+from odradek.sql.engines.views.event_time.steps import FinalStep
+from odradek.sql.engines.views.event_time.wiring import closer_of, timed_operator
 from odradek.sql.engines.views.exchange import Exchange, View, assembled
 from odradek.sql.engines.views.operators.aggregate import Aggregate, ExpiringAggregate
 from odradek.sql.engines.views.operators.base import OneRow, Operator, Resources
@@ -139,7 +138,7 @@ class ComputeTask:
 
         problems, broadcast = Problems(self._context, view.log, step.id), partial(self._exchange.broadcast, step)
         resources = Resources(view.env.functions, problems, section, broadcast, self._context.now_ms, pacer)
-        operator = FinalResult(step, resources, self._publisher) if isinstance(step, FinalStep) else _operator(step, resources, publish)
+        operator = timed_operator(step, resources, self._publisher) or _operator(step, resources, publish)
         return Scheduler(operator, state, step.number, pacer, closer_of(step, operator, sections, partial(state.section, step.number)))
 
     def _tick(self, now_ms: int) -> None:
@@ -353,8 +352,6 @@ def _operator(step: Step, resources: Resources, publish: Publish) -> Operator:
             return FirstRow(step, resources)
         case TopStep():
             return TopRows(step, resources) if step.function == "ROW_NUMBER" else TopPeers(step, resources)
-        case RetentionStep():
-            return Retaining(step, resources)
         case ResultStep():
             return KeyedResult(step, resources, publish) if step.is_unique else KeylessResult(step, resources, publish)
     return OneRow(step)
