@@ -22,11 +22,9 @@ from benchmarks.brokers.candidates import Broker
 from benchmarks.brokers.odradek_install import NotMeasurable
 from benchmarks.report import machine
 from benchmarks.streams import node_with_input, working_cpu_s
-from benchmarks.topics import delete_topics
 from benchmarks.view_jobs import clicks, workload
-from benchmarks.view_jobs.engines import flink_job, flink_jvm, peak_mib, view
+from benchmarks.view_jobs.engines import delete_job_topics, flink_job, flink_jvm, peak_mib, view
 from benchmarks.view_jobs.job import Job
-from odradek.client.blocking import Admin
 
 TIMED_ROUNDS: Final = 3
 LARGE_FACTOR: Final = 10
@@ -124,26 +122,29 @@ def measure(broker: Broker, engine: Engine, name: str, label: str, sizes: Sizes)
     """Run one load on one engine, and delete its topics."""
     load, prefix, start_s = LOADS[name], f"{label}-{name}-", time.monotonic()
     result = load.measure(Run(broker, engine, load.job, prefix, sizes))
-    with Admin(broker.address) as admin:
-        delete_topics(broker, [topic for topic in admin.describe_topics(None).topics if prefix in topic])
+    delete_job_topics(broker, prefix)
     rates = " ".join(f"{rate:,.0f}" for rate in result.rates)
     print(f"{name}, {label}: {rates} per CPU second ({time.monotonic() - start_s:.0f} s)", file=sys.stderr)
     return result
 
 
-def report(results: Mapping[str, tuple[Result, Result]], flink_mib: float) -> str:
-    """Each pair has the view's result, and then Flink's."""
+def report_rates(results: Mapping[str, tuple[Result, Result]]) -> str:
+    """Each title has the view's result, and then Flink's."""
     lines = ["| Load | View, records per CPU second | Flink SQL | Ratio | View, peak MiB |", f"|---|{'--:|' * 4}"]
-    delay_lines = []
     ratios = []
-    for name, (ours, flink) in results.items():
-        title = LOADS[name].job.title
+    for title, (ours, flink) in results.items():
         ratios.append(ours.rate / flink.rate)
         lines.append(f"| {title} | {ours.rate:,.0f} | {flink.rate:,.0f} | {ratios[-1]:.2f} | {ours.peak_mib:,.0f} |")
-        if ours.delays_s:
-            delay_lines.append(f"| {title} | {_delay_cells(ours)} | {_delay_cells(flink)} |")
     lines += ["", f"The median ratio of these {len(ratios)} loads is {statistics.median(ratios):.2f}."]
-    lines.append(f"Flink's JVM peaked at {flink_mib:,.0f} MiB in its first job.")
+    return "\n".join(lines)
+
+
+def report(results: Mapping[str, tuple[Result, Result]], flink_mib: float) -> str:
+    by_title = {LOADS[name].job.title: pair for name, pair in results.items()}
+    lines = [report_rates(by_title), f"Flink's JVM peaked at {flink_mib:,.0f} MiB in its first job."]
+    delay_lines = [
+        f"| {title} | {_delay_cells(ours)} | {_delay_cells(flink)} |" for title, (ours, flink) in by_title.items() if ours.delays_s
+    ]
     if delay_lines:
         lines += ["", "| Delay in ms | View, median | p99 | Flink SQL, median | p99 |", f"|---|{'--:|' * 4}", *delay_lines]
     return "\n".join(lines)

@@ -13,8 +13,9 @@ from typing import Final
 from benchmarks.brokers.candidates import Broker
 from benchmarks.brokers.odradek_install import NotMeasurable
 from benchmarks.streams import program
-from benchmarks.topics import create_topic
+from benchmarks.topics import create_topic, delete_topics
 from benchmarks.view_jobs.job import Input, Job
+from benchmarks.view_jobs.output import key_count
 from examples.run import install
 from odradek.client.blocking import Admin
 from odradek.sql import connect
@@ -53,7 +54,7 @@ def view(broker: Broker, directory: Path, job: Job, prefix: str, backend: str = 
     with ExitStack() as stack:
         directories = [directory / f"{prefix}{number}" for number in range(job.server_count)]
         servers = [stack.enter_context(ServerProcess(broker.address, state_directory, settings)) for state_directory in directories]
-        sql = stack.enter_context(connect(servers[0].url, dialect="ksqldb"))
+        sql = stack.enter_context(connect(servers[0].url, dialect=job.dialect))
         for source in job.inputs:
             properties = f"KAFKA_TOPIC='{prefix}{source.name}', VALUE_FORMAT='JSON'"
             if source.is_table:
@@ -65,6 +66,21 @@ def view(broker: Broker, directory: Path, job: Job, prefix: str, backend: str = 
         if job.server_count > 1:
             _wait_for_servers(broker, prefix, job.server_count)
         yield [server.process.pid for server in servers]
+
+
+def _job_topics(broker: Broker, prefix: str) -> list[str]:
+    with Admin(broker.address) as admin:
+        return [topic for topic in admin.describe_topics(None).topics if prefix in topic]
+
+
+def delete_job_topics(broker: Broker, prefix: str) -> None:
+    delete_topics(broker, _job_topics(broker, prefix))
+
+
+def state_entries(broker: Broker, prefix: str) -> int:
+    """The entries that the steps of a view with one partition store. They do not include the rows of its result."""
+    (changelog,) = (topic for topic in _job_topics(broker, prefix) if topic.endswith("-state-changelog"))
+    return key_count(broker, changelog)
 
 
 def _wait_for_servers(broker: Broker, service_id: str, server_count: int) -> None:
@@ -121,7 +137,8 @@ def flink_job(broker: Broker, jvm: subprocess.Popen[str], job: Job, prefix: str)
         "properties.transaction.timeout.ms": "900000",
     }
     sink = table("result", f"{job.result_columns}, PRIMARY KEY ({job.result_key}) NOT ENFORCED", writing)
-    statements = [*map(source_table, job.inputs), sink, f"INSERT INTO `result` {job.query}"]
+    *preparations, query = (job.flink_query or job.query).split(";")
+    statements = [*map(source_table, job.inputs), sink, *preparations, f"INSERT INTO `result` {query}"]
     interval_ms = job.commit_interval_ms or FLINK_COMMIT_INTERVAL_MS
     settings = [
         f"parallelism.default={job.server_count}",

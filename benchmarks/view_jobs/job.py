@@ -32,3 +32,6 @@ class Job(NamedTuple):
     # By default, both engines commit about once a second during a backlog.
     commit_interval_ms: int | None = None
     flink_batch_size: int = 50_000
+    dialect: str = "ksqldb"
+    # Set if Flink needs another text. Statements that precede the query end with a semicolon.
+    flink_query: str | None = None

@@ -10,6 +10,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from datetime import datetime
 from typing import Any, Final, TypeAlias
 
 import msgspec
@@ -17,6 +18,7 @@ import msgspec
 from benchmarks.brokers.candidates import Broker
 from benchmarks.brokers.odradek_install import NotMeasurable
 from benchmarks.streams import working_cpu_s
+from benchmarks.topics import end_offsets
 from odradek.client import TopicPartition
 from odradek.client.blocking import Consumer
 
@@ -37,7 +39,8 @@ Row: TypeAlias = tuple[Any, ...]
 class Output:
     """The latest committed row of each key in a result topic."""
 
-    def __init__(self, topic: str, consumer: Consumer) -> None:
+    def __init__(self, topic: str, consumer: Consumer, time_columns: Sequence[int] = ()) -> None:
+        self._time_columns = time_columns
         self._topic = topic
         self._consumer = consumer
         self._rows: dict[bytes | None, Row] = {}
@@ -62,18 +65,40 @@ class Output:
                 if (old_row := self._rows.pop(record.key, None)) is not None:
                     count(old_row, -1)
                 if record.value is not None:
-                    row = self._rows[record.key] = tuple(msgspec.json.decode(record.value).values())
+                    row = self._rows[record.key] = self._decode(record.value)
                     count(row, 1)
                     if on_row is not None:
                         on_row(row)
 
+    def _decode(self, value: bytes) -> Row:
+        """The engines write a time in different formats."""
+        row = list(msgspec.json.decode(value).values())
+        for index in self._time_columns:
+            row[index] = datetime.fromisoformat(row[index]).replace(tzinfo=None)
+        return tuple(row)
+
 
 @contextmanager
-def output(broker: Broker, topic: str, partition_count: int) -> Iterator[Output]:
+def output(broker: Broker, topic: str, partition_count: int, time_columns: Sequence[int] = ()) -> Iterator[Output]:
     """The topic need not exist yet."""
     with Consumer(broker.address, _READING) as consumer:
         consumer.assign([TopicPartition(topic, number) for number in range(partition_count)])
-        yield Output(topic, consumer)
+        yield Output(topic, consumer, time_columns)
+
+
+def key_count(broker: Broker, topic: str) -> int:
+    """The number of keys that have a value in a topic with one partition."""
+    partition, keys = TopicPartition(topic, 0), set[bytes | None]()
+    (end,) = end_offsets(broker, topic, 1)
+    with Consumer(broker.address, _READING) as consumer:
+        consumer.assign([partition])
+        while consumer.position(partition) < end:
+            for record in consumer.get_many(timeout_s=0.5):
+                if record.value is None:
+                    keys.discard(record.key)
+                else:
+                    keys.add(record.key)
+    return len(keys)
 
 
 def cpu_s(process_ids: Sequence[int]) -> float:
