@@ -17,7 +17,7 @@ from odradek.sql.engines.adhoc.arrays import exact_array
 from odradek.sql.engines.duck.storage import storage_of
 from odradek.sql.language.expressions.typed import Applied, Constant, IsTrue, Junction, Operation, Slot, Typed
 from odradek.sql.language.functions.standard import timestamps
-from odradek.sql.language.functions.standard.intervals import DAY, MICROSECONDS_IN, unit_named
+from odradek.sql.language.functions.standard.intervals import DAY, MICROSECONDS_IN, parts, unit_named
 from odradek.sql.language.types.sql_types import BIGINT, BOOLEAN, DOUBLE, INTEGER, STRING, TIMESTAMP_TZ, TIMESTAMP_US, DecimalType, SqlType
 
 # Returns an array or a scalar.
@@ -79,14 +79,28 @@ def _truncation(node: Typed, *, is_utc: bool) -> _Call | None:
         case Applied(name="DATE_TRUNC", arguments=(Constant(_, str(unit)), time)) if unit_named(unit) in _FIXED_UNITS:
             if time.type == TIMESTAMP_US or (time.type == TIMESTAMP_TZ and is_utc):
                 return _Call(_truncated, [time, Constant(BIGINT, _FIXED_UNITS[unit_named(unit)])])
+        case Applied(name="DATE_BIN", arguments=(Constant(_, str(stride)), time, Constant(_, int(origin)))):
+            months, days, micros = parts(stride)
+            size = days * DAY + micros
+            if not months and 0 < size <= timestamps.LAST and 0 <= origin <= timestamps.LAST:
+                return _Call(_binned, [time, Constant(BIGINT, size), Constant(BIGINT, origin % size)])
     return None
 
 
+def _binned(times: Any, size: Any, offset: Any) -> Any:
+    _check_times(times)
+    return pc.add(_truncated(pc.subtract(times, offset), size), offset)
+
+
 def _truncated(times: Any, size: Any) -> Any:
+    _check_times(times)
+    return pc.multiply(pc.divide(times, size), size)
+
+
+def _check_times(times: Any) -> None:
     lowest, highest = pc.min_max(times).as_py().values()
     if lowest is not None and not 0 <= lowest <= highest <= timestamps.LAST:
         raise pa.ArrowInvalid("Arrow's division rounds toward zero, and a time can be infinite")
-    return pc.multiply(pc.divide(times, size), size)
 
 
 def _call_of(node: Typed) -> _Call | None:

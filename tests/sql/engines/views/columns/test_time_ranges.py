@@ -60,6 +60,16 @@ def result_of(query, settings, avro_type, sql_type, counts):
     return tuple(row.values()), [text for name, texts in in_rows.items() if name[0] == "log" for text in texts]
 
 
+@pytest.mark.parametrize(("first_ms", "start_ms"), [(10_000, 9_000), (0, -1_000), (-10_000, -11_000)])
+def test_bins_with_an_origin_are_the_same_in_columns(first_ms, start_ms):
+    bins = "SELECT date_bin('5 seconds', t, '2000-01-01 00:00:04+00') AS b, count(*) AS n FROM events GROUP BY 1"
+    query = f"SELECT (extract(epoch FROM min(b)) * 1000)::bigint AS first, count(*) AS bins, max(n) AS most FROM ({bins}) b"
+
+    row, log = result_of(query, STANDARD, MILLISECONDS, "TIMESTAMPTZ", range(first_ms, first_ms + 20_000, 200))
+
+    assert (row, log) == ((start_ms, 5, 25), [])
+
+
 @pytest.mark.parametrize(
     ("settings", "avro_type", "sql_type", "order", "count"),
     [
