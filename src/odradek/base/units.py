@@ -47,14 +47,14 @@ def span_text(span_ms: int) -> str:
     return f"{count}{unit}"
 
 
-def span_words(span_ms: int) -> str:
-    """Like `span_text`, in words.
+def span_words(span_ms: int, *, separator: str = ",") -> str:
+    """Like `span_text`, in words. `separator` groups the digits, unless it is empty.
 
     >>> span_words(7), span_words(86_400_000)
     ('7 milliseconds', '1 day')
     """
     count, unit = _in_largest_unit(span_ms)
-    return f"{count:,} {_WORD_BY_UNIT[unit]}{'' if count == 1 else 's'}"
+    return f"{count:{separator}} {_WORD_BY_UNIT[unit]}{'' if count == 1 else 's'}"
 
 
 def _in_largest_unit(span_ms: int) -> tuple[int, str]:

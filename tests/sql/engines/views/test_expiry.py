@@ -92,6 +92,26 @@ def test_rows_without_a_time_include_all_records(query):
     assert ["cannot delete the rows" in notice for notice in view.plan.notices] == [True]
 
 
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT date_trunc('hour', s.rowtime), a.x, count(*) FROM a JOIN s ON a.id = s.k WHERE s.x >= 0 AND a.x > 0 GROUP BY 1, 2",
+        "SELECT h, count(*) FROM (SELECT DISTINCT ON (x) date_trunc('hour', rowtime) AS h FROM s ORDER BY x, rowtime) f GROUP BY 1",
+        "SELECT date_trunc('hour', m), max(n) FROM (SELECT date_trunc('minute', rowtime) m, count(*) n FROM s GROUP BY 1) a GROUP BY 1",
+    ],
+)
+def test_rows_that_can_change_expire_by_the_times_of_their_stream(query):
+    view, records = fed(query, random.Random(random_seed()))
+    for key, value in [(0, 5), (1, 6), (2, 7), (0, 6)]:
+        view.send("a", key, {"X": value})
+    view.send("a", 2, None)
+
+    first_hour = max(records)[0] // HOUR_MS - RETENTION_HOURS
+    everything = by_hour(duckdb_rows(f"WITH a (id, x) AS (VALUES (0, 6), (1, 6)) {query}", records))
+    assert by_hour(view.rows()) == Counter({row: count for row, count in everything.items() if row[0] >= first_hour})
+    assert ["keeps their state" in notice for notice in view.plan.notices] == [True]
+
+
 def test_day_keeps_its_hours_after_their_windows_have_expired():
     hours = "SELECT WINDOWSTART AS w, COUNT(*) AS n FROM s WINDOW TUMBLING (SIZE 1 HOUR, RETENTION 6 HOURS)"
     query = f"SELECT w / 86400000, SUM(n) FROM ({hours}) a GROUP BY 1"

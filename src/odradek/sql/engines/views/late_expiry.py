@@ -2,34 +2,44 @@
 
 For a running total of hourly counts, the aggregate keeps all hours, so each total is right in any order of the records. A second aggregate
 has only the hours, with the retention. The view shows a row while that aggregate has its hour.
+
+The same serves an aggregate of rows that can change, as after a join with a table. The hours then come from its stream.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Final, NamedTuple
 
 from odradek.sql.engines.views.algebra import Algebra
+from odradek.sql.engines.views.clock_bounds import uses_clock
 from odradek.sql.engines.views.expiry import RETAINED
+from odradek.sql.engines.views.lowering import Lowering, RetentionOfChangingRows
 from odradek.sql.engines.views.relations import (
     Aggregate,
+    AsOfMatch,
     Compute,
     Concatenation,
+    Explode,
     Filter,
     Join,
     Rank,
+    Recomputed,
     Relation,
     Retention,
+    Scan,
     Unary,
     Variable,
     Windowed,
+    filtered,
     in_order,
+    variables_in,
 )
-from odradek.sql.language.syntax.expressions import Comparison, IsNull, Logical
+from odradek.sql.language.syntax.expressions import Comparison, Expression, IsNull, Logical
 from odradek.sql.language.types.sql_types import BOOLEAN
 
-_KEEPS_STATE: Final = "The retention deletes the view's old rows, but the view keeps their state, because its other rows depend on them."
+_KEEPS_STATE: Final = "The retention deletes the view's old rows, but the view keeps their state, because later changes can need it."
 _DELETES_NOTHING: Final = (
     "The retention cannot delete the rows that combine several windows, so they include all records. "
     "For a moving period, filter the stream with a condition on NOW()."
@@ -61,12 +71,52 @@ def _retained(rows: Relation, times: _Times, algebra: Algebra) -> Relation:
     retention = times.aggregate.retention
     assert retention is not None
     time, kept_time = in_order(times.columns)[0], algebra.variable(retention.time.name, retention.time.type)
-    records = Compute(times.aggregate.input, {kept_time: retention.time})
+    records = Compute(_records_with(retention.time, times.aggregate.input, algebra), {kept_time: retention.time})
     kept_times = Aggregate(records, [kept_time], {}, retention=Retention(kept_time, retention.span_ms))
     mark = algebra.variable(RETAINED, BOOLEAN)
     marked = Join("MARK", rows, kept_times, [Comparison("=", time, kept_time)], mark)
     # A row without a time never expires.
     return Filter(marked, [Logical("OR", mark, IsNull(time))])
+
+
+def _records_with(time: Variable, rows: Relation, algebra: Algebra) -> Relation:
+    """Return append-only rows that have each of the times in `rows`. Raises SqlError."""
+    rows = _without_retention(rows)
+    if Lowering(algebra).is_append_only(rows, [time]):
+        return rows
+    for records in _streams_below(rows):
+        if time in records.columns:
+            return Recomputed(records)
+    raise RetentionOfChangingRows
+
+
+def _streams_below(relation: Relation) -> Iterator[Relation]:
+    """Yield each stream that has a record for every row, with the columns and conditions that depend on that record alone."""
+    match relation:
+        case Scan() if relation.source.key is None:
+            yield relation
+        case Join():
+            # An outer join pads its other rows with NULLs.
+            for side in {"INNER": [relation.left, relation.right], "FULL": []}.get(relation.kind, [relation.left]):
+                yield from _streams_below(side)
+        case AsOfMatch():
+            yield from _streams_below(relation.sides[0])
+        case Unary():
+            yield from (_with_own_part(relation, records) for records in _streams_below(relation.input))
+
+
+def _with_own_part(relation: Unary, records: Relation) -> Relation:
+    def is_own(*expressions: Expression) -> bool:
+        return variables_in(*expressions) <= records.columns and not uses_clock(*expressions)
+
+    match relation:
+        case Filter():
+            return filtered(records, list(filter(is_own, relation.conditions)))
+        case Compute():
+            return Compute(records, {target: value for target, value in relation.values.items() if is_own(value)})
+        case Explode() if is_own(*relation.values.values()):
+            return replace(relation, input=records)
+    return records
 
 
 def _times_of(relation: Relation) -> _Times | None:

@@ -8,8 +8,10 @@ from typing import Final, NamedTuple, final
 
 from odradek.sql.engines.views.algebra import EQUALITIES, Algebra
 from odradek.sql.engines.views.clock_tests import without_clock
-from odradek.sql.engines.views.event_time.analysis import TimeAnalysis, is_last_time
-from odradek.sql.engines.views.event_time.steps import FinalStep, RetentionStep
+from odradek.sql.engines.views.event_time.analysis import TimeAnalysis
+from odradek.sql.engines.views.event_time.hopping import with_shared_windows
+from odradek.sql.engines.views.event_time.session_planning import WholeSessions, session_ends, whole_sessions
+from odradek.sql.engines.views.event_time.steps import FinalStep, IntervalJoinStep, RetentionStep, SessionStep
 from odradek.sql.engines.views.plan import (
     COLLECTED_ROWS_MAX,
     RANK_MAX,
@@ -56,12 +58,18 @@ from odradek.sql.engines.views.relations import (
     variables_in,
 )
 from odradek.sql.engines.views.stored_calls import StoredCallStep, user_calls
-from odradek.sql.errors import LimitExceeded
+from odradek.sql.errors import LimitExceeded, SqlError
 from odradek.sql.language.binder.conditions import all_of
 from odradek.sql.language.syntax.expressions import Comparison, Expression
 from odradek.sql.language.types.sql_types import BOOLEAN
 
 _RECOMPUTED: Final = "on rows that a subquery or a second window reads again"
+
+
+class RetentionOfChangingRows(SqlError):
+    def __init__(self) -> None:
+        message = "A materialized view does not support a retention by the times of rows that can change, such as those of a table."
+        super().__init__(message, hint="Group by a time of a stream, or filter the rows with a condition on NOW().")
 
 
 @dataclass(frozen=True)
@@ -130,6 +138,10 @@ class Lowering:
         replaces_rows = isinstance(producer, TableStep | AggregateStep) or (isinstance(producer, TopStep) and producer.has_single_entries)
         is_ordered = keys is not None and rows.is_local and replaces_rows
         self._add(ResultStep([rows], columns, keys is not None, is_ordered))
+
+    def is_append_only(self, relation: Relation, columns: Iterable[Variable]) -> bool:
+        """This adds steps, so it needs an instance of its own."""
+        return self._lower(relation, frozenset(columns)).is_append_only
 
     def _add(self, step: Step) -> list[Flow]:
         if len(self.steps) == STEPS_MAX:
@@ -238,6 +250,8 @@ class Lowering:
         return _Changes([Flow(step, aliases)], [scan.key] * is_table, not is_table)
 
     def _explode(self, explode: Explode, needed: frozenset[Variable]) -> _Changes:
+        if self._times is not None:
+            explode = with_shared_windows(explode, self._algebra)
         calls = list(explode.values.values())
         columns = in_order(needed.difference(explode.values) | variables_in(*calls))
         changes = self._lower(explode.input, frozenset(columns))
@@ -248,19 +262,34 @@ class Lowering:
 
     def _aggregate(self, aggregate: Aggregate, needed: frozenset[Variable]) -> _Changes:
         if self._times is not None:
-            needed |= _session_ends(aggregate)
+            needed = needed.union(session_ends(aggregate))
         keys, calls = aggregate.keys, {result: call for result, call in aggregate.calls.items() if result in needed}
+        if (sessions := whole_sessions(aggregate, calls)) is not None and (grouped := self._sessions(sessions)) is not None:
+            return grouped
         arguments = frozenset(one for call in calls.values() for one in call.inputs)
         changes = self._lower(aggregate.input, arguments.union(keys))
         if self._is_recomputed:
             self._check_repeatable(filter(None, (call.folded for call in calls.values())), _RECOMPUTED)
         keys = self._time_first(keys, changes)
         if aggregate.retention is not None and not changes.is_append_only:
-            hint = "Declare a WATERMARK for each stream. To use a table, aggregate the stream in a subquery, and join afterwards."
-            raise unsupported("a retention for rows that can change, such as those of a table or of a condition on NOW()", hint)
+            raise RetentionOfChangingRows
         step = AggregateStep(
             [changes.grouped(keys, arguments)], [*keys, *calls], list(calls.values()), aggregate.is_total, aggregate.retention
         )
+        return _Changes(self._add(step), changes.placements_within(keys) or [tuple(keys)])
+
+    def _sessions(self, sessions: WholeSessions) -> _Changes | None:
+        """Add no step and return None, unless the rows are append-only and a watermark closes them."""
+        if self._times is None:
+            return None
+        rows, keys, time, gap, start, last, calls = sessions
+        columns = frozenset([*keys, time, *(column for call in calls.values() for column in call.inputs)])
+        steps_before, sources_before = list(self.steps), dict(self._sources)
+        changes = self._lower(rows, columns)
+        if not changes.is_append_only or self._times.facts(changes.flows, [time]).closing([time]) is None:
+            self.steps, self._sources = steps_before, sources_before
+            return None
+        step = SessionStep([changes.grouped(keys, columns)], [*keys, start, last, *calls], time, gap, list(calls.values()))
         return _Changes(self._add(step), changes.placements_within(keys) or [tuple(keys)])
 
     def _rank(self, rank: Rank, needed: frozenset[Variable]) -> _Changes:
@@ -333,15 +362,7 @@ class Lowering:
         # The keys of a side that can be padded with NULLs do not show where a row is.
         placed = inputs if join.kind == "INNER" else [] if join.kind == "FULL" else inputs[:1]
         step = JoinStep(inputs, outputs, join.kind, operators, conditions, needed | variables_in(*later))
+        if is_append_only and self._times is not None and self._times.closes_both_inputs(step):
+            step = IntervalJoinStep(inputs, outputs, join.kind, operators, conditions, step.used)
         changes = _Changes(self._add(step), [tuple(one.keys) for one in placed], is_append_only)
         return self._with_stages(changes, needed, [Stage("filter", condition) for condition in later])
-
-
-def _session_ends(aggregate: Aggregate) -> set[Variable]:
-    """A session closes by its end, even if the query does not use that."""
-    rows = aggregate.input
-    while isinstance(rows, Compute):
-        rows = rows.input
-    if not isinstance(rows, Windowed) or all(window_call.call.function != "SESSION" for window_call in rows.calls.values()):
-        return set()
-    return {result for result, call in aggregate.calls.items() if is_last_time(call) and call.arguments[0] == rows.order[0].variable}

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import ClassVar, Final, Literal, NamedTuple
 
+from odradek.base.units import span_words
 from odradek.sql.engines.views.relations import Call, Number, Retention, SortKey, Variable, WindowCall
 from odradek.sql.engines.views.sources import ViewSource
 from odradek.sql.errors import LimitExceeded
@@ -17,7 +18,6 @@ from odradek.sql.language.formats.spec import FormatSpec
 from odradek.sql.language.functions.standard.revisions import FIRST_REVISION
 from odradek.sql.language.syntax.expressions import Expression, FunctionCall
 from odradek.sql.language.syntax.formatting import format_expression
-from odradek.sql.language.syntax.watermarks import duration_text
 from odradek.sql.language.types.schema import Column, Schema
 from odradek.sql.language.types.sql_types import STRING, SqlType, nested_types
 
@@ -92,7 +92,7 @@ class Closing(NamedTuple):
 
     def __str__(self) -> str:
         verb, lag_ms = ("reaches", self.lag_us // 1_000 + 1) if self.lag_us % 1_000_000 else ("passes", self.lag_us // 1_000)
-        shift = f" {'+' if lag_ms > 0 else '-'} {duration_text(abs(lag_ms))}" if lag_ms else ""
+        shift = f" {'+' if lag_ms > 0 else '-'} {span_words(abs(lag_ms))}" if lag_ms else ""
         return f"until the watermark {verb} {self.column.name}{shift}"
 
 
@@ -172,7 +172,7 @@ class ReadStep(Step):
         watermark = self.source.definition.watermark
         if self.time is None or watermark is None:
             return text
-        return f"{text} | watermark: {watermark.column}" + f" - {duration_text(watermark.lateness_ms)}" * bool(watermark.lateness_ms)
+        return f"{text} | watermark: {watermark.column}" + f" - {span_words(watermark.lateness_ms)}" * bool(watermark.lateness_ms)
 
 
 class TableStep(Step):
@@ -273,13 +273,16 @@ class JoinStep(Step):
         return f"{'exists' if self.join_kind == 'MARK' else self.join_kind.lower()} on {' AND '.join(tests) or 'true'}"
 
     def state(self) -> str:
+        return f"one entry per distinct row of each input; {self._bounds()}"
+
+    def _bounds(self) -> str:
         if not self.closings:
-            return f"one entry per distinct row of each input; {self._growth()}"
+            return self._growth()
         bounds = []
         for side, rows, closing in zip(("left", "right"), self.inputs, self.closings, strict=True):
             is_unbounded = any(flow.producer.is_unbounded for flow in rows.flows)
             bounds.append(f"{side}: {closing or ('grows without limit, with each new row' if is_unbounded else 'bounded by its size')}")
-        return f"one entry per distinct row of each input; {'; '.join(bounds)}"
+        return "; ".join(bounds)
 
 
 @dataclass(eq=False)

@@ -12,7 +12,7 @@ from odradek.sql.engines.views.domains import is_exact
 from odradek.sql.engines.views.event_time.planning import plan_with_watermarks
 from odradek.sql.engines.views.expiry import find_expiries
 from odradek.sql.engines.views.late_expiry import with_late_expiry
-from odradek.sql.engines.views.lowering import Lowering
+from odradek.sql.engines.views.lowering import Lowering, RetentionOfChangingRows
 from odradek.sql.engines.views.plan import ROW_ID, ViewPlan, too_many_steps
 from odradek.sql.engines.views.pushdown import Pushdown
 from odradek.sql.engines.views.relations import Relation, SingleValue, Variable, unsupported, unsupported_correlation
@@ -167,9 +167,13 @@ def _timed_plan(
 def _plan(query: tree.Query, shared: Shared, kept_key: Sequence[str]) -> ViewPlan:
     algebra, lowering = shared.algebra, Lowering(shared.algebra)
     relation, keys, values, columns = _translated(query, shared, kept_key)
-    lowering.finish(relation, keys, values)
-    # A view that may have state keeps its steps, and gets a warning instead.
-    if find_expiries(lowering.steps).harmful and not algebra.keeps_first_rules:
+    try:
+        lowering.finish(relation, keys, values)
+        # A view that may have state keeps its steps, and gets a warning instead.
+        needs_late_expiry = bool(find_expiries(lowering.steps).harmful) and not algebra.keeps_first_rules
+    except RetentionOfChangingRows:
+        needs_late_expiry = True
+    if needs_late_expiry:
         lowering = Lowering(algebra)
         lowering.finish(with_late_expiry(relation, algebra), keys, values)
     return ViewPlan(lowering.steps, columns, (_UNORDERED,) * bool(query.order_by) + tuple(algebra.notices))

@@ -27,8 +27,8 @@ _COLUMNS_MAX: Final = 2
 # Younger marks count as having this age, so they are merged first.
 _AGE_MS_MIN: Final = 600_000
 _SPACING_MS: Final = 10_000
-# The time of no records.
-NO_TIME: Final = -(1 << 63)
+# The time of a mark without records. Committed marks have this value, which is in the unit of any column.
+_BEFORE_ALL: Final = -(1 << 63)
 _NULL: Final = "null"
 
 
@@ -38,9 +38,9 @@ class _Mark(NamedTuple):
 
 
 class DeletedTimes(NamedTuple):
-    """The latest time in the deleted records, and whether one of them has none."""
+    """The latest time in the deleted records if any has a time, and whether one of them has none."""
 
-    latest: int
+    latest: int | None
     has_null: bool
 
 
@@ -63,13 +63,13 @@ def _marks(metadata: Mapping[str, int], prefix: str) -> list[_Mark]:
 
 def deleted_times(step: ReadStep, index: int, partitions: Iterable[tuple[int, Mapping[str, int]]]) -> DeletedTimes:
     """Each partition has its start offset, up to which the view must have read, and its metadata."""
-    prefix, latest, has_null = _prefix(step, index), NO_TIME, False
+    prefix, latest, has_null = _prefix(step, index), _BEFORE_ALL, False
     for start, metadata in partitions:
         # Only transaction markers follow the last mark.
         if marks := _marks(metadata, prefix):
-            latest = max(latest, marks[min(bisect_left(marks, (start, NO_TIME)), len(marks) - 1)].time)
+            latest = max(latest, marks[min(bisect_left(marks, (start, _BEFORE_ALL)), len(marks) - 1)].time)
         has_null = has_null or metadata.get(prefix + _NULL, start) < start
-    return DeletedTimes(latest, has_null)
+    return DeletedTimes(None if latest == _BEFORE_ALL else latest, has_null)
 
 
 @final
@@ -99,13 +99,13 @@ class _ColumnMarks:
         """There are fewer values than records if some records have no row."""
         if not records:
             return
-        times = [NO_TIME if value is None else value for value in values]
+        times = [_BEFORE_ALL if value is None else value for value in values]
         is_aligned = len(times) == len(records)
-        if NO_TIME in times:
-            self._metadata.setdefault(self._prefix + _NULL, records[times.index(NO_TIME)].offset)
-        marks = list(self._marks) or [_Mark(records[0].offset, NO_TIME)]
+        if _BEFORE_ALL in times:
+            self._metadata.setdefault(self._prefix + _NULL, records[times.index(_BEFORE_ALL)].offset)
+        marks = list(self._marks) or [_Mark(records[0].offset, _BEFORE_ALL)]
         before = marks[-1].time
-        latest = max(before, max(times, default=NO_TIME))
+        latest = max(before, max(times, default=_BEFORE_ALL))
         if is_aligned and latest - before > self._spacing:
             marks += self._within(records, list(accumulate(times, max, initial=before)))
         marks.append(_Mark(records[-1].offset + 1, latest))
@@ -114,7 +114,7 @@ class _ColumnMarks:
     def _within(self, records: Sequence[RawRecord], latest_before: Sequence[int]) -> list[_Mark]:
         """Return marks whose ages double, for a batch that spans a long time."""
         indexes, age = set[int](), self._spacing
-        while (index := bisect_right(latest_before, latest_before[-1] - age) - 1) > 0 and latest_before[index] != NO_TIME:
+        while (index := bisect_right(latest_before, latest_before[-1] - age) - 1) > 0 and latest_before[index] != _BEFORE_ALL:
             indexes.add(index)
             age = 2 * (latest_before[-1] - latest_before[index])
         return [_Mark(records[index].offset, latest_before[index]) for index in sorted(indexes)]

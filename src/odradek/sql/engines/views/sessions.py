@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from odradek.sql.engines.views.algebra import Algebra
+from odradek.sql.engines.views.algebra import TRUE, Algebra, bigint, when
 from odradek.sql.engines.views.relations import (
     Aggregate,
     Call,
@@ -32,6 +32,7 @@ from odradek.sql.language.binder import tree
 from odradek.sql.language.syntax.expressions import Comparison, Expression
 from odradek.sql.language.syntax.queries import AnalyticCall
 from odradek.sql.language.syntax.time_windows import SESSION_START
+from odradek.sql.language.types.sql_types import BIGINT
 
 
 def add_bounds(rows: Rows, calls: Mapping[tree.WindowCall, AnalyticCall]) -> dict[tree.Input, Variable]:
@@ -67,19 +68,21 @@ def with_grouped_ends(aggregate: Aggregate, algebra: Algebra) -> Relation:
 
     # Whatever depends on the end moves above the aggregate, where only the session's columns exist.
     late, session_columns = {last}, set(ends.partition)
-    rows, late_layers, has_filter = ends.input, list[Compute | Filter](), False
+    rows, late_layers = ends.input, list[Compute | Filter]()
+    # A filtered row still extends its session, so it stays. This column is true for the other rows, and NULL for it.
+    passes: Variable | None = None
     for layer in layers:
         expressions = list(layer.conditions if isinstance(layer, Filter) else layer.values.values())
         moved = [expression for expression in expressions if variables_in(expression) & late]
         if not variables_in(*moved) <= late | session_columns:
             return aggregate
         if isinstance(layer, Filter):
-            kept = [condition for condition in expressions if condition not in moved]
-            rows, has_filter = filtered(rows, kept), has_filter or bool(kept)
+            for condition in (condition for condition in expressions if condition not in moved):
+                rows, (passes,) = algebra.compute(rows, [_only_if(passes, when(condition, TRUE))])
             late_layers.append(Filter(layer.input, moved))
         else:
             values = {target: value for target, value in layer.values.items() if value in moved}
-            rows = Compute(rows, {target: value for target, value in layer.values.items() if target not in values})
+            rows = Compute(rows, {target: _only_if(passes, value) for target, value in layer.values.items() if target not in values})
             late_layers.append(Compute(layer.input, values))
             late.update(values)
     if any(late.intersection(call.inputs) for call in aggregate.calls.values()):
@@ -88,14 +91,34 @@ def with_grouped_ends(aggregate: Aggregate, algebra: Algebra) -> Relation:
     keys = [key for key in aggregate.keys if key not in late]
     grouped = replace(aggregate, input=rows, keys=keys)
     result: Relation
-    if has_filter or set(keys) != session_columns:
+    if set(keys) != session_columns:
         # A group then lacks some rows of its session.
+        grouped = replace(grouped, input=filtered(rows, [] if passes is None else [passes]))
         result = _joined_with_ends(grouped, ends.input, ends.partition, {last: latest.call}, algebra)
-    else:
+    elif passes is None:
         result = replace(grouped, calls={**aggregate.calls, last: latest.call})
+    else:
+        result = _of_passing_rows(grouped, passes, {last: latest.call}, algebra)
     for layer in late_layers:
         result = replace(layer, input=result)
     return result
+
+
+def _only_if(passes: Variable | None, value: Expression) -> Expression:
+    """A filter can protect an expression from the rows for which it fails."""
+    return value if passes is None else when(passes, value)
+
+
+def _of_passing_rows(grouped: Aggregate, passes: Variable, ends: Mapping[Variable, Call], algebra: Algebra) -> Relation:
+    """Each call skips the filtered rows, and a session without other rows is no group. The calls of `ends` read all rows."""
+    rows, calls = grouped.input, dict(ends)
+    for result, call in grouped.calls.items():
+        *others, guarded = call.arguments or (passes,)
+        rows, (guarded,) = algebra.compute(rows, [when(passes, guarded)])
+        calls[result] = call._replace(arguments=(*others, guarded))
+    count = algebra.variable("filtered COUNT(*)", BIGINT)
+    calls[count] = Call("COUNT", (passes,))
+    return Filter(replace(grouped, input=rows, calls=calls), [Comparison(">", count, bigint(0))])
 
 
 def _joined_with_ends(

@@ -17,7 +17,7 @@ from functools import cache
 from typing import Any, Final
 
 from odradek.sql.engines.views import plan, relations
-from odradek.sql.engines.views.event_time.steps import FinalStep, RetentionStep
+from odradek.sql.engines.views.event_time.steps import FinalStep, IntervalJoinStep, RetentionStep, SessionStep
 from odradek.sql.engines.views.plan import FORMAT_VERSION, ViewPlan
 from odradek.sql.engines.views.sources import ViewSource
 from odradek.sql.engines.views.stored_calls import StoredCallStep
@@ -97,6 +97,8 @@ CLASSES: Final[Mapping[str, type]] = {
     "Closing": plan.Closing,
     "FinalStep": FinalStep,
     "RetentionStep": RetentionStep,
+    "IntervalJoinStep": IntervalJoinStep,
+    "SessionStep": SessionStep,
     "TransactionLog": plan.TransactionLog,
     "ViewPlan": ViewPlan,
 }

@@ -18,6 +18,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from odradek.base.java.calendar import DAY_MS
 from odradek.sql.engines.views.algebra import Algebra
 from odradek.sql.engines.views.clock_bounds import slack_ms
+from odradek.sql.engines.views.event_time.hopping import LAST_WINDOW
 from odradek.sql.engines.views.event_time.lateness import UNITS_US
 from odradek.sql.engines.views.event_time.steps import FinalStep, RetentionStep, expiry_of
 from odradek.sql.engines.views.operators.clock import bound_function, bound_test
@@ -140,6 +141,8 @@ def _exploded(path: _Path, step: ExplodeStep) -> _Path:
         path = path.with_filter(call)
     match step.calls:
         case [FunctionCall("EXPLODE", (FunctionCall("GENERATE_SERIES", (_, last)),))] if step.columns[-1].name == "WINDOW":
+            return path.with_value(step.columns[-1], last)
+        case [FunctionCall("EXPLODE", (FunctionCall("GENERATE_SERIES", (_, Variable() as last, _)),))] if last.name == LAST_WINDOW:
             return path.with_value(step.columns[-1], last)
         case [FunctionCall("EXPLODE", (FunctionCall("GENERATE_SERIES", (Arithmetic("+", FunctionCall() as first, shift), time, slide)),))]:
             if first.name == "DATE_BIN" and first.arguments[0] == shift == slide:

@@ -6,11 +6,12 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 from typing import Final, Literal, TypeAlias
 
+from odradek.base.units import span_words
 from odradek.changes.catalog import ROW_KEY
 from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.skips import SkipDecisions, Skips, SkipSubject
 from odradek.sql.language.formats.spec import FormatSpec
-from odradek.sql.language.syntax.watermarks import WatermarkClause, duration_text
+from odradek.sql.language.syntax.watermarks import WatermarkClause
 from odradek.sql.language.types.schema import Column, Schema
 from odradek.sql.language.types.sql_types import BIGINT, INTEGER
 
@@ -57,7 +58,7 @@ class Watermark:
 
     @property
     def clause(self) -> WatermarkClause:
-        return WatermarkClause(self.column, duration_text(self.lateness_ms) if self.lateness_ms else None)
+        return WatermarkClause(self.column, span_words(self.lateness_ms, separator="") if self.lateness_ms else None)
 
 
 @dataclass(frozen=True)

@@ -10,7 +10,7 @@ from odradek.sql.engines.streaming.environment import ViewHealth, ViewPosition
 from odradek.sql.engines.views.event_time.idleness import TimeNames
 from odradek.sql.engines.views.plan import AggregateStep, ClockStep, ReadStep, ViewPlan
 from odradek.sql.engines.views.problems import NEWEST_WINDOW
-from odradek.sql.engines.views.read_times import NO_TIME, DeletedTimes, deleted_times, noted_columns
+from odradek.sql.engines.views.read_times import DeletedTimes, deleted_times, noted_columns
 from odradek.sql.engines.views.time_limits import (
     TimeLimit,
     drops_null_times,
@@ -71,7 +71,7 @@ class DeletedRecords:
     ) -> bool:
         if deleted.has_null and not drops_null_times(limit):
             return False
-        if deleted.latest == NO_TIME:
+        if deleted.latest is None:
             return True
         if isinstance(limit.step, ClockStep):
             return is_past_clock(limit, deleted.latest, health.time_ms, self.functions)
@@ -97,8 +97,7 @@ def _watermark_ms(replacement: ViewPlan, step: ReadStep, positions: Sequence[Vie
     watermark, names = timed[0].definition.watermark, TimeNames.of(step)
     if watermark is None or watermark != step.source.definition.watermark:
         return None
-    newest_ms = [max(position.values.get(name, NO_TIME) for name in (names.newest, names.adopted)) for position in positions]
-    return min(newest_ms) - watermark.lateness_ms
+    return min(names.partition_ms(position.values) for position in positions) - watermark.lateness_ms
 
 
 def _has_missed_records(position: ViewPosition) -> bool:

@@ -6,6 +6,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
+from odradek.base.units import span_words
 from odradek.sql.engines.streaming.environment import HAS_WATERMARK, Facts
 from odradek.sql.engines.views.event_time.late_records import late_listing
 from odradek.sql.engines.views.event_time.steps import timed_reads
@@ -14,7 +15,7 @@ from odradek.sql.language.catalog.catalog import Catalog
 from odradek.sql.language.catalog.model import ROWTIME, Source, Watermark
 from odradek.sql.language.functions.standard import intervals
 from odradek.sql.language.syntax.sql_names import sql_relation
-from odradek.sql.language.syntax.watermarks import EXAMPLE, WatermarkClause, duration_text
+from odradek.sql.language.syntax.watermarks import EXAMPLE, WatermarkClause
 from odradek.sql.language.types.sql_types import BIGINT, TIMESTAMP, TIMESTAMP_TZ, TIMESTAMP_US
 from odradek.sql.runtime.ddl.replacing import feeding_views
 from odradek.sql.runtime.ddl.view_query import view_plan_of
@@ -44,7 +45,7 @@ def _lateness_ms(interval: str) -> int:
         lateness_ms = -(-intervals.span(interval) // 1_000)
         if not months and 0 <= lateness_ms <= LATENESS_MS_MAX:
             return lateness_ms
-    message = f"The lateness of a watermark must be an interval from 0 to {duration_text(LATENESS_MS_MAX)}, without months."
+    message = f"The lateness of a watermark must be an interval from 0 to {span_words(LATENESS_MS_MAX)}, without months."
     raise SqlError(message, hint=f"Write {EXAMPLE}.")
 
 

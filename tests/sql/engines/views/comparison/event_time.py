@@ -1,8 +1,8 @@
 """Compares views over streams with watermarks with DuckDB over the records that were not reported as late.
 
-The streams are disordered, and have late records, records without a time, far-future times and idle partitions. Each run also checks
-which records are late, that no final row changes or precedes its view's committed time,
-and that each step's state ends within the bound that EXPLAIN shows.
+The streams are disordered, and have late records, records without a time, far-future times, and idle partitions that can resume.
+Each run also checks which records are late, that no final row changes or precedes its view's committed time, and that each step's state
+is within the bound that EXPLAIN shows: at the end, and without `--mode simulated` also after each commit.
 
 python -m tests.sql.engines.views.comparison.event_time [--mode simulated] [--seeds 100] [--first SEED]
 """
@@ -26,6 +26,7 @@ from odradek.sql.engines.views.encoding import unpack
 from odradek.sql.engines.views.event_time.idleness import FINAL_TIME, IDLE_STREAM_MS, Committed, IdleWatch
 from odradek.sql.engines.views.event_time.late_records import late_count
 from odradek.sql.engines.views.event_time.lateness import in_ms
+from odradek.sql.engines.views.event_time.steps import IntervalJoinStep
 from odradek.sql.engines.views.plan import ReadStep
 from odradek.sql.engines.views.problems import total_counts
 from odradek.sql.language.rows.source_rows import record_reader, source_columns
@@ -42,6 +43,7 @@ from tests.sql.engines.views.comparison.cases import EPOCH, Case, Change, Source
 from tests.sql.engines.views.comparison.histories import interleaved
 from tests.sql.engines.views.comparison.oracle import differences, expected_rows
 from tests.sql.engines.views.comparison.planning import DEFAULTS, Planned
+from tests.sql.engines.views.comparison.state_bounds import LAST_ROWS_MAX, StateBounds
 from tests.streams.plain_loop.runs import SINGLE_NODE
 
 START_MS = 1_600_000_020_000
@@ -52,9 +54,8 @@ END_KEY = -1
 END_MS = START_MS + 3 * 86_400_000
 FUTURE_MS = START_MS + 400 * 86_400_000
 FINAL = "{ EMIT ON WINDOW CLOSE~}"
-SMALL_LIMITS = shuffled.SMALL_LIMITS | {f"event_time.{name}.PAGE_ROWS": 2 for name in ("closers", "results")}
-# What a partition of a window keeps: its last rows, which can have ties.
-LAST_ROWS_MAX = 12
+SMALL_LIMITS = shuffled.SMALL_LIMITS | {f"event_time.{name}.PAGE_ROWS": 2 for name in ("closers", "results", "session_aggregate")}
+SMALL_LIMITS |= {f"event_time.interval_join.{name}": 2 for name in ("_BLOCK_ROWS", "_JOB_ROWS", "_BLOCKS_PER_PAGE", "_PAIRS_PER_PAGE")}
 
 
 class TimedSource(Source):
@@ -124,8 +125,11 @@ def _queries(rng, *, is_standard):
         start = "{(extract(epoch FROM window_start) * 1000)::bigint~WINDOWSTART}"
         hopping = f"HOP({a}, t, INTERVAL '1 minute', INTERVAL '3 minutes') GROUP BY k, window_start, window_end"
         sessions = f"SESSION(TABLE {a} PARTITION BY k, DESCRIPTOR(t), INTERVAL '{gap} seconds') GROUP BY k, window_start, window_end"
+        filtered = sessions.replace(" GROUP BY", " WHERE x > 1 AND 6 / (x - 1) < 6 GROUP BY")
+        ended = f"(SELECT *, MAX(t) OVER (PARTITION BY k, visit) + INTERVAL '{gap} seconds' AS window_end FROM {visits})"
         tumbled = f"TUMBLE({a}, t, INTERVAL '{size} minutes') GROUP BY window_end"
         special = [
+            (f"SELECT k, window_end, {calls} FROM {{{filtered}~{ended} WHERE x > 2 GROUP BY k, window_end}}", True),
             (f"SELECT a.id, b.t FROM {a} a ASOF LEFT JOIN {b} b ON a.k = b.k AND a.t {rng.choice(('>', '>='))} b.t", True),
             (f"SELECT {{window_end~{bucket} + INTERVAL '{size} minutes'}} AS w, {calls} FROM {{{tumbled}~{a} GROUP BY 1}}", True),
         ]
@@ -169,11 +173,15 @@ class Outcome:
 
     def __init__(self, planned, name, settings=None):
         self.late, self.name, self.plan = set(), name, planned.plans[name]
+        # The records that arrive after their partition can have been idle.
+        self.delayed = set()
         self.built = self.plan.build(name, DEFAULTS.streams | (settings or {}), planned._environment, log=self._log)
         self.readers = [step for step in self.plan.view.steps if isinstance(step, ReadStep) and step.time]
 
     def _log(self, failure):
-        offset, topic, partition = re.fullmatch(r"Dropped the late record at offset (\d+) of (\w+)-(\d+)", failure.message).groups()
+        dropped = re.fullmatch(r"Dropped the late record at offset (\d+) of (\w+)-(\d+)", failure.message)
+        assert dropped, failure.message
+        offset, topic, partition = dropped.groups()
         self.late.add((topic, int(partition), int(offset)))
 
     def problems(self, case, planned, topic_records, state_records, metadata):
@@ -189,11 +197,19 @@ class Outcome:
         ]
         found = [f"{difference.symptom}: {difference.details}" for difference in differences(kept, expected_rows(kept), {self.name: rows})]
         expected_late = {position for position in _late_positions(case) if position[0] in self.plan.topics}
+        expected_late |= self.late & self._overtaken(case)
         if self.late != expected_late or late_count(total_counts(metadata)) != len(expected_late):
             found.append(f"wrong late records: {sorted(self.late ^ expected_late)}")
         if self.plan.sink.view.is_final and len(rows) != len(topic_records):
             found.append("a final row was changed")
         return found + list(self._leaks(state_records))
+
+    def _overtaken(self, case):
+        """The delayed records that precede an earlier record of the view's streams by more than their lateness."""
+        times = {position: change.values[-1] for position, change in _positions(case) if change.source in self.plan.topics}
+        newest = max((time for position, time in times.items() if time and position not in self.delayed), default=EPOCH)
+        limits = {name: newest - timedelta(milliseconds=source.lateness_ms) for name, source in case.sources.items()}
+        return {position for position in self.delayed if times[position] and times[position] < limits[position[0]]}
 
     def early_final_times(self, planned, records, final_times_ms):
         """`final_times_ms` has the time that the view has committed, by the number of records that it had written."""
@@ -211,8 +227,8 @@ class Outcome:
         counts = Counter(unpack(key[:1]) for (_, key), value in entries.items() if value is not None)
         for step in self.plan.view.steps:
             shown = step.state()
-            # Each task stores the step's watermark.
-            allowed = self.plan.partitions + LAST_ROWS_MAX * len(KEYS) * ("last rows" in shown)
+            # Each task stores the step's watermark, and the number of an interval join's last block.
+            allowed = self.plan.partitions * (1 + isinstance(step, IntervalJoinStep)) + LAST_ROWS_MAX * len(KEYS) * ("last rows" in shown)
             if "until the watermark" in shown and counts[step.number] > allowed:
                 yield f"a leak: {step.id} has {counts[step.number]} entries"
             if "without limit" in shown and step.kind != "VIEW":
@@ -248,11 +264,21 @@ def _late_positions(case):
 
 
 class _Tasks(shuffled._Tasks):
-    """Partitions become idle while others are still being read."""
+    """Partitions become idle while others are still being read. The last records of one can arrive only after that."""
 
     def watch(self, outcome):
         self._watch, self._observed_ms = IdleWatch(outcome.readers, outcome.built.view.times, 5_000), 0
         self._read, self._output_topic, self.final_times_ms = Counter(), outcome.plan.sink.topic, {}
+        self.bounds, self._changelog = StateBounds(outcome.plan.view.steps, len(KEYS)), f"{outcome.name}-state-changelog"
+        topic, partition = self._delayed_from = self._rng.choice(sorted(log for log in self._owners if log.topic in outcome.plan.topics))
+        log = self._logs[topic, partition]
+        self._delayed = log[self._rng.randint(0, len(log)) :] if self._rng.random() < 0.4 else []
+        del log[len(log) - len(self._delayed) :]
+        outcome.delayed = {(topic, partition, record.offset) for record in self._delayed}
+
+    def append_delayed(self):
+        self._logs[self._delayed_from] += self._delayed
+        self._delayed = []
 
     def _started(self, task_id, metadata):
         task = super()._started(task_id, metadata)
@@ -270,8 +296,12 @@ class _Tasks(shuffled._Tasks):
         super()._commit(task)
         if FINAL_TIME in task.context.offset_metadata:
             self.final_times_ms[len(self._logs[self._output_topic, 0])] = task.context.offset_metadata[FINAL_TIME]
-        if not task.stores and self._rng.random() < 0.3:
+        if task.stores:
+            self.bounds.check(task.context.partition, self._logs[self._changelog, task.context.partition])
+        elif self._rng.random() < 0.3:
             self._observe()
+            if self._rng.random() < 0.2:
+                self.append_delayed()
 
     def _observe(self):
         self._observed_ms += IDLE_STREAM_MS
@@ -286,6 +316,10 @@ class _Tasks(shuffled._Tasks):
     def _pass_time(self):
         """The last commits follow three observations, after which all partitions have the time of their stream."""
         self._rounds = getattr(self, "_rounds", 0) + 1
+        if self._rounds > 3 and self._delayed:
+            self._rounds = 0
+            self.append_delayed()
+            return dict.fromkeys(self._tasks)
         if self._rounds > 3:
             return {}
         self._observe()
@@ -312,6 +346,7 @@ def run_shuffled(case, counts):
                 tasks.run(counts)
             except FatalError as error:
                 found[name] = [f"the view failed: {error}"]
+                tasks.append_delayed()
                 continue
             written, state = (
                 [record for index in range(plan.partitions) for record in logs[topic, index]]
@@ -319,7 +354,9 @@ def run_shuffled(case, counts):
             )
             found[name] = outcome.problems(case, planned, written, state, tasks.offset_metadata())
             found[name] += outcome.early_final_times(planned, written, tasks.final_times_ms)
-            counts.update({"late records": len(outcome.late), "records written": len(written)})
+            found[name] += sorted(tasks.bounds.problems)
+            counts.update({"late records": len(outcome.late), "late and delayed records": len(outcome.late & outcome.delayed)})
+            counts.update({"checks of a bound": tasks.bounds.check_count, "records written": len(written)})
     return found | {name: [f"rejected: {error}"] for name, error in planned.rejected.items()}
 
 

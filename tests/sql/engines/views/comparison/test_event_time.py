@@ -3,7 +3,7 @@
 import pytest
 
 from odradek.sql.engines.views import compute_task
-from odradek.sql.engines.views.event_time.closers import RowCloser
+from odradek.sql.engines.views.event_time.closers import EntryIndex, GroupCloser
 from odradek.sql.engines.views.event_time.progress import Progress
 from odradek.sql.engines.views.plan import Closing
 from tests.sampling import random_seed
@@ -42,6 +42,12 @@ def test_a_final_time_that_is_too_late_is_found(monkeypatch):
     assert is_found("precedes the committed time")
 
 
+def test_a_removal_that_is_late_but_complete_at_the_end_is_found(monkeypatch):
+    close = GroupCloser.close
+    monkeypatch.setattr(GroupCloser, "close", lambda closer, time_ms: close(closer, time_ms - 300_000))
+    assert is_found("a late removal")
+
+
 def test_a_leak_is_found(monkeypatch):
-    monkeypatch.setattr(RowCloser, "note_input", lambda *_: None)
+    monkeypatch.setattr(EntryIndex, "add", lambda *_: None)
     assert is_found("a leak")

@@ -305,6 +305,29 @@ def test_retention_keeps_state_level_and_changes_no_row_that_stays(engine, query
     assert {row for row in whole if row[0] >= 188} <= kept <= {row for row in whole if row[0] >= 180}
 
 
+@pytest.mark.parametrize("calls", ["count(*)", "count(DISTINCT ts)"])
+def test_sessions_with_a_filter_close_after_their_last_row_and_leave_no_state(engine, calls):
+    sessions = "SESSION(orders, ts, INTERVAL '2 minutes') WHERE id = 1 GROUP BY 1, 2"
+    engine.run(f"CREATE MATERIALIZED VIEW v AS SELECT window_start, window_end, {calls} FROM {sessions} EMIT ON WINDOW CLOSE")
+    for start in range(0, 200, 10):
+        for minute, key in enumerate([2, 2 if start else 1, 2, 2]):
+            send(engine, "orders", start + minute, key=key)
+
+    assert (in_minutes(engine, "V"), state_size(engine, "V") < 25) == ([(0, 5, 1)], True)
+
+
+def test_interval_join_matches_many_and_repeated_rows_of_one_key(engine):
+    pairs = "orders o JOIN payments p ON p.id = o.id AND p.ts BETWEEN o.ts AND o.ts + INTERVAL '15 minutes'"
+    engine.run(f"CREATE MATERIALIZED VIEW v AS SELECT count(*) FROM {pairs}")
+    for _ in range(2):
+        send(engine, "orders", *[0] * 70)
+        send(engine, "payments", *[15] * 10, 15.5)
+    send(engine, "orders", 0, key="null")
+    send(engine, "payments", 15, key="null")
+
+    assert in_minutes(engine, "V") == [(140 * 20,)]
+
+
 def test_day_that_is_longer_in_a_time_zone_stays_open():
     engine, day = new_engine("Europe/Berlin"), (datetime(2026, 10, 24, 22, tzinfo=UTC).timestamp() * 1_000 - START_MS) // 60_000
     engine.now_ms += 365 * 86_400_000

@@ -6,13 +6,14 @@ The changes of a step are a list of *cases*, such as the matched and the padded 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Final, final
 
 from odradek.sql.engines.views.algebra import Algebra
 from odradek.sql.engines.views.event_time.facts import WATERMARK, Shift, TimeFacts, common_facts
 from odradek.sql.engines.views.event_time.lateness import UNITS_US
 from odradek.sql.engines.views.event_time.shifts import Shifts
-from odradek.sql.engines.views.event_time.steps import FinalStep, RetentionStep
+from odradek.sql.engines.views.event_time.steps import FinalStep, RetentionStep, SessionStep
 from odradek.sql.engines.views.plan import (
     AggregateStep,
     Closing,
@@ -47,6 +48,12 @@ class TimeAnalysis:
         closing = self.facts(flows, keys).closing(keys)
         return keys if closing is None else [closing.column, *(key for key in keys if key != closing.column)]
 
+    def closes_both_inputs(self, step: JoinStep) -> bool:
+        left, right = (self.facts(rows.flows, rows.columns) for rows in step.inputs)
+        trial = replace(step)
+        self._join(trial, left, right)
+        return bool(trial.closings) and all(trial.closings)
+
     def add(self, step: Step) -> None:
         """Its producers must have been added."""
         inputs = [self._of_flows(rows.flows, rows.columns) for rows in step.inputs]
@@ -55,6 +62,11 @@ class TimeAnalysis:
                 cases = self._join(step, common_facts(inputs[0]), common_facts(inputs[1]))
             case AggregateStep():
                 cases = [self._aggregate(step, common_facts(inputs[0]))]
+            case SessionStep():
+                facts = common_facts(inputs[0])
+                closing = facts.closing([step.time])
+                assert closing is not None, "the planner has checked that"
+                cases = [_close_sessions(step, facts, _after_gap(closing, step.last_time, step.gap))]
             case TopStep() | WindowStep() | TileStep():
                 cases = _ordered(step, inputs[0])
             case ExplodeStep():
@@ -96,10 +108,7 @@ class TimeAnalysis:
         if (closing := facts.closing(keys[:1])) is not None:
             step.closings = (closing,)
         elif (closing := _session_closing(step, facts)) is not None:
-            step.closings = (closing,)
-            output.units_us[closing.column] = closing.unit_us
-            output.never_null.add(closing.column)
-            output.add_bound(WATERMARK, closing.column, closing.lag_us)
+            return _close_sessions(step, facts, closing)
         return output
 
     def _join(self, step: JoinStep, left: TimeFacts, right: TimeFacts) -> list[TimeFacts]:
@@ -161,8 +170,23 @@ def _session_closing(step: AggregateStep, facts: TimeFacts) -> Closing | None:
         closing = facts.closing(session.arguments)
         for end, call in zip(step.columns[len(keys) :], step.calls, strict=True):
             if closing is not None and is_last_time(call) and call.arguments == session.arguments:
-                return Closing(end, closing.unit_us, closing.lag_us + int(session.constant or 0) * closing.unit_us, "sessions")
+                return _after_gap(closing, end, int(session.constant or 0))
     return None
+
+
+def _after_gap(closing: Closing, last_time: Variable, gap: int) -> Closing:
+    """Takes the closing of the rows, and returns that of their sessions."""
+    return Closing(last_time, closing.unit_us, closing.lag_us + gap * closing.unit_us, "sessions")
+
+
+def _close_sessions(step: Step, facts: TimeFacts, closing: Closing) -> TimeFacts:
+    """Takes the facts of the step's input, and returns those of its output."""
+    step.closings = (closing,)
+    output = facts.within(step.inputs[0].keys)
+    output.units_us[closing.column] = closing.unit_us
+    output.never_null.add(closing.column)
+    output.add_bound(WATERMARK, closing.column, closing.lag_us)
+    return output
 
 
 def _ordered(step: TopStep | WindowStep | TileStep, cases: list[TimeFacts]) -> list[TimeFacts]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from hashlib import blake2b
 from typing import Any, Final, NamedTuple, final
 
@@ -43,7 +43,7 @@ class Closer:
         raise NotImplementedError
 
 
-def _cost(key_count: int) -> int:
+def removal_cost(key_count: int) -> int:
     return -(-key_count // _KEYS_PER_COST)
 
 
@@ -73,7 +73,7 @@ class GroupCloser(Closer):
         while self._with_negative_times:
             section = self._with_negative_times[-1]
             if keys := _remove_page(section, self._heads[section] + _FIRST_NEGATIVE, prefix_end(self._heads[section])):
-                return _cost(len(keys))
+                return removal_cost(len(keys))
             self._with_negative_times.pop()
         count = 0
         for section, head in self._heads.items():
@@ -82,7 +82,7 @@ class GroupCloser(Closer):
                 keys = _remove_page(section, start, end)
                 self._starts[section] = keys[-1] if len(keys) == PAGE_ROWS else end
                 count += len(keys)
-        return _cost(count)
+        return removal_cost(count)
 
 
 @final
@@ -108,7 +108,7 @@ class SessionCloser(Closer):
             count += len(page)
             if len(page) == 4 * PAGE_ROWS:
                 self._index.section.writes.update({self._index.key(time, group): _PRESENT for time, group, _ in due})
-        return _cost(count)
+        return removal_cost(count)
 
 
 class StoredRows(NamedTuple):
@@ -119,36 +119,54 @@ class StoredRows(NamedTuple):
 
 
 @final
+class EntryIndex:
+    """A coarse index for entries that are not sorted by time, as those of a join. It lists the entries that came together."""
+
+    def __init__(self, closing: Closing, entries: Section, index: TimeIndex) -> None:
+        self._closing, self._entries, self._index = closing, entries, index
+        self._width = max(max(closing.lag_us // _BUCKETS_PER_LAG, _SECOND_US) // closing.unit_us, 1)
+
+    def add(self, timed_entries: Iterable[tuple[int, bytes]]) -> None:
+        buckets: defaultdict[int, list[tuple[int, bytes]]] = defaultdict(list)
+        for timed_entry in timed_entries:
+            buckets[timed_entry[0] // self._width].append(timed_entry)
+        for bucket in buckets.values():
+            for part in chunks(bucket, _ROWS_PER_ENTRY):
+                data = pack([entry for _, entry in part])
+                self._index.section.writes[self._index.key(max(part)[0], blake2b(data, digest_size=16).digest())] = data
+
+    def remove_closed(self, time_ms: int) -> int:
+        """Remove a page of entries, and return the cost."""
+        count = 0
+        for _, _, data in self._index.take(self._closing.bound(time_ms), _INDEX_ENTRIES_PER_PAGE):
+            entries = unpack(data)
+            self._entries.writes.update(dict.fromkeys(entries))
+            count += len(entries)
+        return removal_cost(count)
+
+
+@final
 class RowCloser(Closer):
-    """For entries that are not sorted by time, as those of a join. Each input has a coarse index, which lists rows that came together."""
+    """For an operator with one entry per row."""
 
     def __init__(self, step: Step, sides: Sequence[StoredRows], indexes: Sequence[TimeIndex]) -> None:
-        self._step, self._sides, self._indexes = step, sides, indexes
+        self._step, self._sides = step, sides
+        self._indexes = {
+            side: EntryIndex(closing, sides[side].entries, indexes[side])
+            for side, closing in enumerate(step.closings)
+            if closing is not None
+        }
 
     def note_input(self, side: int, items: list[Change]) -> None:
         closing = self._step.closings[side]
         if closing is None:
             return
-        column, index, entry_of = self._step.inputs[side].columns.index(closing.column), self._indexes[side], self._sides[side].entry_of
-        width = max(max(closing.lag_us // _BUCKETS_PER_LAG, _SECOND_US) // closing.unit_us, 1)
-        buckets: defaultdict[int, list[tuple[int, bytes]]] = defaultdict(list)
-        for row, _ in items:
-            # A row without a time has no match.
-            time = EARLIEST if row[column] is None else row[column]
-            buckets[time // width].append((time, entry_of(row)))
-        for bucket in buckets.values():
-            for part in chunks(bucket, _ROWS_PER_ENTRY):
-                data = pack([entry for _, entry in part])
-                index.section.writes[index.key(max(part)[0], blake2b(data, digest_size=16).digest())] = data
+        column, entry_of = self._step.inputs[side].columns.index(closing.column), self._sides[side].entry_of
+        # A row without a time has no match.
+        self._indexes[side].add((EARLIEST if row[column] is None else row[column], entry_of(row)) for row, _ in items)
 
     def close(self, time_ms: int) -> int:
-        count = 0
-        for closing, index, side in zip(self._step.closings, self._indexes, self._sides, strict=True):
-            for _, _, data in () if closing is None else index.take(closing.bound(time_ms), _INDEX_ENTRIES_PER_PAGE):
-                entries = unpack(data)
-                side.entries.writes.update(dict.fromkeys(entries))
-                count += len(entries)
-        return _cost(count)
+        return sum(index.remove_closed(time_ms) for index in self._indexes.values())
 
 
 @final
@@ -173,7 +191,7 @@ class HistoryCloser(Closer):
         cost = len(due)
         for partition, time in due.items():
             read_count, is_done = self._window.trim(partition, bound, None if self._reach is None else bound - self._reach)
-            cost += _cost(read_count)
+            cost += removal_cost(read_count)
             if not is_done:
                 self._index.section.writes[self._index.key(time, partition)] = _PRESENT
         return cost

@@ -52,6 +52,10 @@ class TimeNames(NamedTuple):
     def of(step: ReadStep) -> TimeNames:
         return TimeNames(*(f"view:time {step.number} {name}" for name in ("first", "newest", "jump", "adopted", "partitions", "growth")))
 
+    def partition_ms(self, values: Mapping[str, int]) -> int:
+        """The time of a partition: that of its records, or the adopted one if that is later."""
+        return max(values.get(self.newest, NO_TIME), values.get(self.adopted, NO_TIME))
+
 
 class Committed(NamedTuple):
     offset: int = 0

@@ -12,12 +12,12 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final, NamedTuple, final
 
+from odradek.base.units import span_words
 from odradek.sql.engines.views.event_time.lateness import PartitionTime, in_ms
 from odradek.sql.language.catalog.model import Source, Watermark
 from odradek.sql.language.catalog.skips import SKIPPED_SCHEMA
 from odradek.sql.language.rows.source_rows import source_columns
 from odradek.sql.language.syntax.sql_names import sql_relation
-from odradek.sql.language.syntax.watermarks import duration_text
 from odradek.streams.records import RawRecord
 
 # Offset metadata is small, so a reader merges its oldest spans beyond this number.
@@ -137,7 +137,7 @@ class _WatermarkCheck:
         assert column is not None
         self._views, self._index, self._type = views, source_columns(source).index(column), column.type
         self._partitions = defaultdict[int, PartitionTime](partial(PartitionTime, watermark.lateness_ms))
-        self._distance = f"more than {duration_text(watermark.lateness_ms)} " if watermark.lateness_ms else ""
+        self._distance = f"more than {span_words(watermark.lateness_ms)} " if watermark.lateness_ms else ""
 
     def reason(self, record: RawRecord, row: Any) -> str | None:
         (time_ms,) = in_ms([row[self._index]], self._type)

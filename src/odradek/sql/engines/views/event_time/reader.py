@@ -38,7 +38,7 @@ class TimedReader(Reader):
         )
         self._adopted_ms = values.get(names.adopted)
         self._partition_count = values.get(names.partition_count, step.source.partition_count)
-        self._sent = self._newest_ms, self._partition_count
+        self._sent = names.partition_ms(values), self._partition_count
         node.wall_clock_punctuations.add(node.context.now_ms() + _TICK_MS, _TICK_MS, node.name, self._tick)
 
     @property
@@ -46,14 +46,10 @@ class TimedReader(Reader):
         """An added partition needs its start time."""
         return self._adopted_ms is None and self._context.partition >= self._step.source.partition_count
 
-    @property
-    def _newest_ms(self) -> int:
-        return self._time.newest_ms if self._adopted_ms is None else max(self._time.newest_ms, self._adopted_ms)
-
     def _tick(self, now_ms: int) -> None:
         """The worker then calls `flush`."""
         granted_ms = self._view.times.adopted_ms.get((self._step.number, self._context.partition))
-        if granted_ms is not None and (self.is_waiting or granted_ms > self._newest_ms):
+        if granted_ms is not None and (self.is_waiting or granted_ms > self._names.partition_ms(self._context.offset_metadata)):
             self._adopted_ms = granted_ms
 
     def flush(self) -> None:
@@ -70,9 +66,10 @@ class TimedReader(Reader):
                 values[name] = storable_ms(time_ms)
         if self._adopted_ms is not None:
             values[names.adopted] = self._adopted_ms
-        if self._sent != (self._newest_ms, self._partition_count):
-            self._sent = self._newest_ms, self._partition_count
-            report = self._step.number, partition, max(self._newest_ms - self._time.lateness_ms, NO_TIME), self._partition_count
+        partition_ms = names.partition_ms(values)
+        if self._sent != (partition_ms, self._partition_count):
+            self._sent = partition_ms, self._partition_count
+            report = self._step.number, partition, max(partition_ms - self._time.lateness_ms, NO_TIME), self._partition_count
             self._exchange.broadcast(self._view.plan.steps[-1], TIME_INPUT, [report])
 
     def _read(self, records: Iterable[RawRecord]) -> None:

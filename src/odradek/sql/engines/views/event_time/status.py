@@ -24,7 +24,7 @@ def describe_watermark(steps: Sequence[ReadStep], committed: Mapping[TopicPartit
         count = committed.get(TopicPartition(topic, 0), {}).get(names.partition_count, step.source.partition_count)
         for partition in range(count):
             values = committed.get(TopicPartition(topic, partition), {})
-            time_ms = max(values.get(names.newest, NO_TIME), values.get(names.adopted, NO_TIME))
+            time_ms = names.partition_ms(values)
             jump_ms = values.get(names.jump, NO_TIME)
             readers.append((max(time_ms - lateness_ms(step), NO_TIME), step, partition, jump_ms if jump_ms > time_ms else None))
     watermark_ms, step, partition, lone_ms = min(readers, key=lambda reader: reader[0])

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from odradek.sql.engines.views.plan import Closing, ReadStep, ResultStep, Step, with_producers
-from odradek.sql.engines.views.relations import Retention, Variable
-from odradek.sql.language.syntax.watermarks import duration_text
+from odradek.base.units import span_words
+from odradek.sql.engines.views.plan import Closing, JoinStep, ReadStep, ResultStep, Step, with_producers
+from odradek.sql.engines.views.relations import Call, Retention, SortKey, Variable
 
 
 @dataclass(eq=False)
@@ -50,10 +50,53 @@ class RetentionStep(Step):
         return [self.retention.span_ms]
 
     def describe(self) -> str:
-        return f"{duration_text(self.retention.span_ms)} by {self.time.name}"
+        return f"{span_words(self.retention.span_ms)} by {self.time.name}"
 
     def state(self) -> str:
         return "one entry per distinct row; bounded by the retention"
+
+
+class IntervalJoinStep(JoinStep):
+    """An inner join of two append-only inputs, both of which have a closing."""
+
+    def parameters(self) -> Iterable[object]:
+        return *super().parameters(), "blocks"
+
+    def state(self) -> str:
+        return f"the rows of each input; {self._bounds()}"
+
+
+@dataclass(eq=False)
+class SessionStep(Step):
+    """Groups an append-only input by sessions. Returns the keys, the first and the last time, and then the results of the calls."""
+
+    kind = "SESSIONS"
+    time: Variable
+    # In the unit of the time.
+    gap: int
+    calls: Sequence[Call]
+
+    @property
+    def last_time(self) -> Variable:
+        return self.columns[self.inputs[0].key_width + 1]
+
+    def sort_keys(self) -> Sequence[SortKey]:
+        return [call.order[0] for call in self.calls if call.order]
+
+    def parameters(self) -> Iterable[object]:
+        columns = self.inputs[0].columns
+        yield from (columns.index(self.time), self.gap)
+        for call in self.calls:
+            yield from (call.function, *map(columns.index, call.inputs), *call.order, call.is_standard)
+
+    def describe(self) -> str:
+        keys = self.inputs[0].keys
+        results = ", ".join(column.name for column in self.columns[len(keys) :])
+        partition = f" per {', '.join(key.name for key in keys)}" if keys else ""
+        return f"{results}{partition} by {self.time.name}"
+
+    def state(self) -> str:
+        return f"one entry per session; {self._growth('session')}"
 
 
 def expiry_of(step: FinalStep | RetentionStep) -> Closing:

@@ -11,7 +11,7 @@ _ZERO: Final = 1 << 63
 EARLIEST: Final = -_ZERO
 
 
-def _encoded(time: int) -> bytes:
+def encoded_time(time: int) -> bytes:
     return (max(EARLIEST, min(time, _ZERO - 1)) + _ZERO).to_bytes(_TIME_BYTES)
 
 
@@ -24,14 +24,14 @@ class TimeIndex:
 
     def key(self, time: int, suffix: bytes) -> bytes:
         """Return the key of an entry that the caller is about to write."""
-        key = self.section.prefix + _encoded(time) + suffix
+        key = self.section.prefix + encoded_time(time) + suffix
         if key < self._start:
             self._start = key
         return key
 
     def take(self, bound: int, limit: int) -> list[tuple[int, bytes, bytes]]:
         """Remove the first entries before a time. Return the time, the suffix and the value of each."""
-        section, end = self.section, self.section.prefix + _encoded(bound)
+        section, end = self.section, self.section.prefix + encoded_time(bound)
         if end <= self._start:
             return []
         page = section.synced().scan(self._start, end, limit)

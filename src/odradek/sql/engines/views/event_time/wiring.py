@@ -7,8 +7,10 @@ from typing import Final
 
 from odradek.sql.engines.views.encoding import pack
 from odradek.sql.engines.views.event_time.closers import Closer, GroupCloser, HistoryCloser, RowCloser, SessionCloser, StoredRows
+from odradek.sql.engines.views.event_time.interval_join import IntervalJoin
 from odradek.sql.engines.views.event_time.results import FinalResult, Retaining
-from odradek.sql.engines.views.event_time.steps import FinalStep, RetentionStep
+from odradek.sql.engines.views.event_time.session_aggregate import SessionAggregate
+from odradek.sql.engines.views.event_time.steps import FinalStep, IntervalJoinStep, RetentionStep, SessionStep
 from odradek.sql.engines.views.event_time.time_index import TimeIndex
 from odradek.sql.engines.views.operators.base import Operator, Resources
 from odradek.sql.engines.views.operators.join import Join
@@ -29,6 +31,10 @@ def timed_operator(step: Step, resources: Resources, publisher: Publisher) -> Op
             return FinalResult(step, resources, publisher)
         case RetentionStep():
             return Retaining(step, resources)
+        case IntervalJoinStep():
+            return IntervalJoin(step, resources)
+        case SessionStep():
+            return SessionAggregate(step, resources)
     return None
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, final
 
-from odradek.sql.engines.views.encoding import Change, pack, row_decoder
+from odradek.sql.engines.views.encoding import Change, consolidator, pack, row_decoder
 from odradek.sql.engines.views.operators.base import Operator, Resources
 from odradek.sql.engines.views.plan import ExplodeStep
 from odradek.sql.engines.views.stages import scope_of, slots_of
@@ -19,9 +19,10 @@ class Explode(Operator):
         self._problems = resources.problems
         self._values = compile_table_functions(step.calls, scope, self._problems.on_error).rows
         self._decode = row_decoder(step.inputs[0].types)
+        self._consolidate = consolidator(step.inputs[0].types)
 
     def accept(self, side: int, items: list[Change]) -> None:
-        self.jobs.extend([(pack(row), weight) for row, weight in items])
+        self.jobs.extend([(pack(row), weight) for row, weight in self._consolidate(items)])
 
     def work(self, job: Any) -> int:
         row, weight = self._decode(job[0]), job[1]

@@ -10,7 +10,7 @@ from collections import defaultdict
 from typing import Any, Final, final
 
 from odradek.sql.engines.adhoc.run import picker
-from odradek.sql.engines.views.encoding import END, Change, consolidator, key_getter, order_encoder, pack, row_decoder, unpack
+from odradek.sql.engines.views.encoding import END, Change, consolidator, key_getter, order_encoder, pack, pack_all, row_decoder, unpack
 from odradek.sql.engines.views.operators.base import PAGE_ROWS, Operator, Resources, chunks
 from odradek.sql.engines.views.plan import JoinStep
 from odradek.sql.engines.views.relations import SortKey
@@ -24,6 +24,30 @@ _CHANGES_PER_JOB: Final = 256
 _PAIRS_PER_PAGE: Final = 8 * PAGE_ROWS
 # Wide rows cost more, so that a transaction's memory stays bounded.
 _BYTES_PER_COST: Final = 512
+
+
+@final
+class JoinConditions:
+    """`test` takes a pair with equal keys. It is None if all such pairs match."""
+
+    def __init__(self, step: JoinStep, resources: Resources) -> None:
+        self._matches_nan = semantics_of(resources.functions).orders_nan
+        self._compared = [(index, not operator.startswith("IS")) for index, operator in enumerate(step.comparisons)]
+        scope = scope_of(slots_of([*step.inputs[0].columns, *step.inputs[1].columns]), resources.functions)
+        self.test = compile_predicate(all_of(step.conditions), scope, resources.problems.on_error, "ON") if step.conditions else None
+
+    def split_matchable(self, changes: list[Change]) -> tuple[list[Change], list[Change]]:
+        """Return the changes whose rows can have a match, and the others, which need not be stored."""
+        matchable, unmatchable = [], []
+        for change in changes:
+            for index, rejects_null in self._compared:
+                value = change[0][index]
+                if (value != value and not self._matches_nan) or (value is None and rejects_null):
+                    unmatchable.append(change)
+                    break
+            else:
+                matchable.append(change)
+        return matchable, unmatchable
 
 
 @final
@@ -55,25 +79,19 @@ class Join(Operator):
         self.sides = _Side(step, 0, resources), _Side(step, 1, resources)
         self._problems = resources.problems
         self._pacer = resources.pacer
-        self._matches_nan = semantics_of(resources.functions).orders_nan
         self._is_mark = step.join_kind == "MARK"
         self._has_one_condition = len(step.conditions) == 1
-        self._compared = [(index, not operator.startswith("IS")) for index, operator in enumerate(step.comparisons)]
-        scope = scope_of(slots_of([*step.inputs[0].columns, *step.inputs[1].columns]), resources.functions)
-        self._test = compile_predicate(all_of(step.conditions), scope, self._problems.on_error, "ON") if step.conditions else None
+        self._conditions = JoinConditions(step, resources)
 
     def accept(self, side: int, items: list[Change]) -> None:
         own = self.sides[side]
+        matchable, unmatchable = self._conditions.split_matchable(own.consolidate(items))
+        for row, weight in unmatchable if own.is_preserved else ():
+            self._emit_preserved(side, row, weight, False)
+        rows = [row for row, _ in matchable]
         by_key: defaultdict[bytes, list[Any]] = defaultdict(list)
-        for row, weight in own.consolidate(items):
-            for index, rejects_null in self._compared:
-                # A row that can never match is not stored.
-                if ((value := row[index]) != value and not self._matches_nan) or (value is None and rejects_null):
-                    if own.is_preserved:
-                        self._emit_preserved(side, row, weight, False)
-                    break
-            else:
-                by_key[pack(own.key_of(row))].append([pack(row), weight, 0])
+        for key, data, (_, weight) in zip(pack_all(list(map(own.key_of, rows))), pack_all(rows), matchable, strict=True):
+            by_key[key].append([data, weight, 0])
         groups: dict[bytes, list[Any]] = {}
         size = _CHANGES_PER_JOB
         for key, changes in sorted(by_key.items()):
@@ -124,7 +142,7 @@ class Join(Operator):
         return (min(bounds), prefix + END) if own.matches_greater else (prefix, max(bounds) + END)
 
     def _match(self, side: int, groups: dict[bytes, list[Any]], page: list[tuple[bytes, bytes]]) -> int:
-        own, other, test, output = self.sides[side], self.sides[1 - side], self._test, self.output
+        own, other, test, output = self.sides[side], self.sides[1 - side], self._conditions.test, self.output
         start, cost = len(other.entries.prefix), 0
         for entry, value in self._pacer.paced(page):
             other_weight, matches, key_length, row_length = unpack(value)
