@@ -8,8 +8,9 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.core.offset_calls import AT_LEADER
 from odradek.client.connection.core.keyed_call import AT_COORDINATOR, ApiResult, Findings, Outcomes, Progress, RetryDecision, in_parts
-from odradek.client.connection.core.lookups import RECENT_S, CoordinatorKind, CoordinatorLookup, RecentLeaders, each_broker
+from odradek.client.connection.core.lookups import RECENT_S, CoordinatorKind, CoordinatorLookup, KnownCoordinators, RecentLeaders, each_broker
 from odradek.client.errors import BrokerError
+from odradek.protocol.messages.find_coordinator import Coordinator, FindCoordinatorResponse
 from odradek.protocol.messages.metadata import MetadataResponse, MetadataResponsePartition, MetadataResponseTopic
 
 
@@ -119,3 +120,16 @@ def test_outcomes_raise_the_first_refusal_where_only_the_whole_counts() -> None:
 def test_parts_have_a_maximum_size_and_keep_the_order() -> None:
     assert list(in_parts(range(5), 2)) == [[0, 1], [2, 3], [4]]
     assert list(in_parts([], 2)) == []
+
+
+def test_a_known_coordinator_is_used_until_it_fails() -> None:
+    coordinators = KnownCoordinators(CoordinatorKind.TRANSACTION)
+    lookup = coordinators.lookup()
+    (ask,) = lookup.asks(["till"])
+    lookup.read(ask, FindCoordinatorResponse(coordinators=[Coordinator("till", 2, "127.0.0.1", 9092, ErrorCode.NONE, None)]))
+
+    progress: Progress[str, None] = Progress(["till"], coordinators.lookup())
+    assert progress.by_node() == {2: ["till"]}
+    progress.take_result(ApiResult(moved={"till"}))
+    assert progress.unfound() == ["till"]
+    assert coordinators.lookup().fixed("till") is None

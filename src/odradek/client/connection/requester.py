@@ -220,22 +220,26 @@ class Requester:
 
     async def _send_all(self, call: Call[K, V], progress: Progress[K, V], deadline: Deadline) -> list[_Sent[K]]:
         """Send to all brokers concurrently, with one request at a time per broker."""
-        async with asyncio.TaskGroup() as tasks:
-            rounds = [
-                tasks.create_task(self._ask_node(node_id, list(call.asks(keys)), call.lookup, deadline))
-                for node_id, keys in progress.by_node().items()
-            ]
-        return [sent for one in rounds for sent in one.result()]
+        queues = [(node_id, list(call.asks(keys))) for node_id, keys in progress.by_node().items()]
+        return await self._send_queues(queues, call.lookup, deadline)
 
     async def _send_serially(self, call: Call[K, V], progress: Progress[K, V], deadline: Deadline) -> list[_Sent[K]]:
         """Send to one broker at a time. Its requests are pipelined, because it handles those of a connection in order."""
-        senders = []
+        sent: list[_Sent[K]] = []
         for node_id, keys in progress.by_node().items():
             asks = list(call.asks(keys))
-            async with asyncio.TaskGroup() as tasks:
-                for first in range(min(IN_FLIGHT_MAX, len(asks))):
-                    own_asks = asks[first::IN_FLIGHT_MAX]
-                    senders.append(tasks.create_task(self._ask_node(node_id, own_asks, call.lookup, deadline)))
+            queues = [(node_id, asks[first::IN_FLIGHT_MAX]) for first in range(min(IN_FLIGHT_MAX, len(asks)))]
+            sent += await self._send_queues(queues, call.lookup, deadline)
+        return sent
+
+    async def _send_queues(self, queues: list[tuple[int, list[Ask[K]]]], lookup: Lookup[K], deadline: Deadline) -> list[_Sent[K]]:
+        """Each queue is a broker with requests that are sent one at a time. The queues run concurrently."""
+        if len(queues) == 1:
+            # A task would take three more iterations of the event loop.
+            node_id, asks = queues[0]
+            return await self._ask_node(node_id, asks, lookup, deadline)
+        async with asyncio.TaskGroup() as tasks:
+            senders = [tasks.create_task(self._ask_node(node_id, asks, lookup, deadline)) for node_id, asks in queues]
         return [sent for sender in senders for sent in sender.result()]
 
     async def _ask_node(self, node_id: int, asks: list[Ask[K]], lookup: Lookup[K], deadline: Deadline) -> list[_Sent[K]]:

@@ -11,6 +11,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import Misuse
 from odradek.base.identifiers import TopicPartition
 from odradek.client.connection.core.keyed_call import Call, K
+from odradek.client.connection.core.lookups import CoordinatorKind, KnownCoordinators
 from odradek.client.connection.requester import Deadline, Requester
 from odradek.client.errors import BrokerError, ClientError, TransactionAborted
 from odradek.client.errors import Fenced as Fenced
@@ -77,6 +78,8 @@ class ProducerIdentity:
         self._transactional_id = transactional_id
         self._timeout_ms = timeout_ms
         self._wait_s = wait_s
+        self._coordinator = KnownCoordinators(CoordinatorKind.TRANSACTION)
+        self._group_coordinators = KnownCoordinators(CoordinatorKind.GROUP)
         self._state = _State.READY
         self._failure: ClientError | None = None
         self._fenced: Fenced | None = None
@@ -210,11 +213,11 @@ class ProducerIdentity:
             return
         identity = self._accumulator.identity
         try:
-            call = CommitInTransaction(identity, self._transactional_id, groups, is_newer=self._is_newer)
+            call = CommitInTransaction(self._group_coordinators.lookup(), identity, self._transactional_id, groups, is_newer=self._is_newer)
             async with self._one_at_a_time:
                 if not self._is_newer:
                     for group_id in group_ids:
-                        await self._ask(AnnounceOffsets(identity, group_id), self._transactional_id)
+                        await self._ask(AnnounceOffsets(self._coordinator.lookup(), identity, group_id), self._transactional_id)
                         self._has_written = True
                 # The coordinator may have the transaction open from here on, even if the group rejects the offsets.
                 self._has_written = True
@@ -269,7 +272,9 @@ class ProducerIdentity:
                 self._accumulator.needs_new_epoch = True
             elif self._has_written or self._announced or self._accumulator.has_sent:
                 self._is_commit_asked = is_committed
-                call = EndTransaction(self._accumulator.identity, is_committed=is_committed, is_newer=self._is_newer)
+                call = EndTransaction(
+                    self._coordinator.lookup(), self._accumulator.identity, is_committed=is_committed, is_newer=self._is_newer
+                )
                 identity = await self._ask(call, self._transactional_id)
                 # If the next request fails, a later abort must not end the transaction again.
                 self._forget_writes()
@@ -325,7 +330,7 @@ class ProducerIdentity:
     async def _announce(self, partitions: set[TopicPartition]) -> None:
         assert self._transactional_id is not None
         try:
-            await self._ask(AnnouncePartitions(self._accumulator.identity, partitions), self._transactional_id)
+            await self._ask(AnnouncePartitions(self._coordinator.lookup(), self._accumulator.identity, partitions), self._transactional_id)
             self._announced |= partitions
         except ClientError as error:
             self._accumulator.drop_waiting(self._request_failed(error))

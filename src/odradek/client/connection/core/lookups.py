@@ -24,6 +24,7 @@ from odradek.protocol.messages.metadata import MetadataRequest, MetadataRequestT
 
 # A former leader that is cut off from the controller still responds, so a leader is reused only about as long as metadata can lag anyway.
 RECENT_S: Final = 0.5
+_KNOWN_COORDINATORS_MAX: Final = 1_000
 
 _TOPIC_RULE: Final = RetryRule(again=frozenset({ErrorCode.LEADER_NOT_AVAILABLE, ErrorCode.BROKER_NOT_AVAILABLE}))
 _PARTITION_RULE: Final = RetryRule(
@@ -50,11 +51,19 @@ class CoordinatorKind(IntEnum):
 class CoordinatorLookup:
     """Finds the coordinator of a group or a transactional id."""
 
-    def __init__(self, kind: CoordinatorKind) -> None:
+    def __init__(self, kind: CoordinatorKind, known: dict[str, int] | None = None) -> None:
+        """It tries each `known` coordinator once before a lookup, and keeps that dictionary up to date."""
         self._kind = kind
+        self._known = known
+        self._tried: set[str] = set()
 
     def fixed(self, key: str) -> int | None:
-        return None
+        if self._known is None:
+            return None
+        if key in self._tried:
+            self._known.pop(key, None)
+        self._tried.add(key)
+        return self._known.get(key)
 
     def asks(self, keys: Collection[str]) -> Iterator[Ask[str]]:
         for part in in_parts(keys):
@@ -88,7 +97,24 @@ class CoordinatorLookup:
                 findings.refused[found.key] = BrokerError(found.error_code, found.error_message)
             else:
                 findings.pending[found.key] = found.error_code
+        if self._known is not None:
+            self._known.update(findings.node_by_key)
         return findings
+
+
+@final
+class KnownCoordinators:
+    """Caches coordinators across calls. Use it only for writes: a replaced coordinator cannot complete one, but can still answer a read."""
+
+    def __init__(self, kind: CoordinatorKind) -> None:
+        self._kind = kind
+        self._known: dict[str, int] = {}
+
+    def lookup(self) -> CoordinatorLookup:
+        """Return the lookup for one call."""
+        if len(self._known) > _KNOWN_COORDINATORS_MAX:
+            self._known = {}
+        return CoordinatorLookup(self._kind, self._known)
 
 
 class Leader(NamedTuple):

@@ -103,8 +103,8 @@ class InitTransactionalProducer:
 class AnnouncePartitions:
     """Adds partitions to the open transaction before their first batch is sent."""
 
-    def __init__(self, identity: Identity, partitions: Collection[TopicPartition]) -> None:
-        self.lookup = CoordinatorLookup(CoordinatorKind.TRANSACTION)
+    def __init__(self, lookup: CoordinatorLookup, identity: Identity, partitions: Collection[TopicPartition]) -> None:
+        self.lookup = lookup
         self._identity = identity
         self._partitions = sorted(partitions)
 
@@ -137,8 +137,8 @@ class AnnouncePartitions:
 class AnnounceOffsets:
     """Adds a group's offsets to the open transaction."""
 
-    def __init__(self, identity: Identity, group_id: str) -> None:
-        self.lookup = CoordinatorLookup(CoordinatorKind.TRANSACTION)
+    def __init__(self, lookup: CoordinatorLookup, identity: Identity, group_id: str) -> None:
+        self.lookup = lookup
         self._identity = identity
         self._group_id = group_id
 
@@ -160,8 +160,8 @@ class AnnounceOffsets:
 class EndTransaction:
     """Commits or aborts, and returns the producer id and epoch for the next transaction. Version 2 bumps the epoch (KIP-890)."""
 
-    def __init__(self, identity: Identity, *, is_committed: bool, is_newer: bool) -> None:
-        self.lookup = CoordinatorLookup(CoordinatorKind.TRANSACTION)
+    def __init__(self, lookup: CoordinatorLookup, identity: Identity, *, is_committed: bool, is_newer: bool) -> None:
+        self.lookup = lookup
         self._identity = identity
         self._is_committed = is_committed
         self._is_newer = is_newer
@@ -214,13 +214,14 @@ class CommitInTransaction:
 
     def __init__(
         self,
+        lookup: CoordinatorLookup,
         identity: Identity,
         transactional_id: str,
         groups: Mapping[str, GroupOffsets],
         *,
         is_newer: bool,
     ) -> None:
-        self.lookup = CoordinatorLookup(CoordinatorKind.GROUP)
+        self.lookup = lookup
         self._identity = identity
         self._transactional_id = transactional_id
         self._groups = groups
