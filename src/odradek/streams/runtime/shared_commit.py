@@ -112,8 +112,10 @@ class SharedCommit:
 
 async def _commit(shares: list[Share]) -> None:
     host = shares[0].writer
+    histories = [share.history for share in shares]
     with ExitStack() as stack:
         async with _write_timeout():
+            await HistoryGuard.check_together(histories)
             await host.forget_closed_guests()
             for guest in shares[1:]:
                 stack.enter_context(host.hosting(guest.writer))
@@ -124,7 +126,7 @@ async def _commit(shares: list[Share]) -> None:
             await _run_concurrently([share.send_positions(share.offsets) for share in shares])
             for share in shares:
                 await share.writer.flush()
-            await _run_concurrently([share.history.check() for share in shares if share.history.needs_check])
+            await HistoryGuard.check_together(histories)
             await host.producer.send_groups_to_transaction([(share.offsets or share.committed, share.identity) for share in shares])
         await host.end_transaction()
 

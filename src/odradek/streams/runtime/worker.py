@@ -402,8 +402,10 @@ class Worker:
                 self._restorer.save_removed()
             self._tasks.reconcile()
             self._set_state(State.REBALANCING if self._membership.is_rebalancing or self._tasks.restoring else State.RUNNING)
-            await self._processor.process()
-            if self._processor.is_draining or self._schedule.is_due(has_waiting_tasks=bool(self._processor.ahead)):
+            await self._processor.process(is_commit_due=self._schedule.is_due_without_backlog())
+            if self._processor.flushed_s is not None:
+                await self._committer.commit(start_s=self._processor.flushed_s)
+            elif self._processor.is_draining or self._schedule.is_due(has_waiting_tasks=bool(self._processor.ahead)):
                 if self._processor.prepare_flush():
                     await self._committer.commit()
             elif self._watermarks is not None and (publishers := self._watermarks.due_publishers()) and self._processor.prepare_flush():

@@ -8,11 +8,13 @@ local state.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Final, final
 
 from odradek.client import AdminClient, ClientError, TopicPartition
+from odradek.client.admin.core.offset_calls import FetchOffsets
+from odradek.client.connection.requester import Deadline
 from odradek.client.history.checking import check_positions
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.history.write_history import WriteHistory
@@ -25,6 +27,9 @@ _FRESH_S: Final = 1.0
 _INTERVAL_S: Final = 10.0
 _LANDMARKS_S_MAX: Final = 2.0
 _OUTPUT_CHECK_S_MAX: Final = 30.0
+_SHARED_CHECK_S_MAX: Final = 30.0
+
+type _OwnCommits = Mapping[TopicPartition, tuple[RunningTask, int]]
 
 
 class WritesLost(ClientError):
@@ -58,10 +63,18 @@ class HistoryGuard:
         if finding is not None and finding[0] in self._running.values():
             raise WritesLost(finding[1])
 
-    @property
-    def needs_check(self) -> bool:
-        """False if `check` without a history would do nothing."""
-        return self._finding is not None or self._clock() >= self._checked_s + _FRESH_S
+    @staticmethod
+    async def check_together(guards: Sequence[HistoryGuard]) -> None:
+        """Like `check` for each guard, with one request per coordinator. Their workers must have the same credentials."""
+        if any(guard._is_due for guard in guards):
+            # All take part, so that they are next due together.
+            own_by_group = {guard._membership.identity.group_id: (guard, guard._own_commits()) for guard in guards}
+            requester = guards[0]._admin.requester
+            fetched = (await requester.ask(FetchOffsets(is_stable=True), own_by_group, Deadline.after(_SHARED_CHECK_S_MAX))).all()
+            for group_id, (guard, own) in own_by_group.items():
+                guard._compare(own, {partition: committed.offset for partition, committed in fetched[group_id].items()})
+        for guard in guards:
+            guard.raise_finding()
 
     async def check(self, history: WriteHistory | None = None) -> None:
         """Call this before a commit, which would hide lost commits and the lost results in `history`. Raises WritesLost or ClientError."""
@@ -75,14 +88,23 @@ class HistoryGuard:
         if history.loss is not None:
             raise WritesLost(history.loss)
 
+    @property
+    def _is_due(self) -> bool:
+        return self._clock() >= self._checked_s + _FRESH_S
+
     async def _compare_commits(self) -> None:
-        if self._clock() < self._checked_s + _FRESH_S:
-            return
-        own = {one: (task, committed.offset) for task in self._running.values() for one, committed in task.committed.items()}
-        current = await self._membership.committed_offsets(sorted(own)) if own else {}
+        if self._is_due:
+            own = self._own_commits()
+            current = await self._membership.committed_offsets(sorted(own)) if own else {}
+            self._compare(own, {partition: committed.offset for partition, committed in current.items()})
+
+    def _own_commits(self) -> _OwnCommits:
+        return {partition: (task, committed.offset) for task in self._running.values() for partition, committed in task.committed.items()}
+
+    def _compare(self, own: _OwnCommits, current: Mapping[TopicPartition, int]) -> None:
         self._checked_s = self._clock()
         for partition, (task, offset) in own.items():
-            if (found := current[partition].offset if partition in current else 0) < offset:
+            if (found := current.get(partition, 0)) < offset:
                 self._finding = task, f"the committed offset of {partition} has moved back from {offset} to {found}, as after a restore"
 
     def check_written(self, written: Mapping[TopicPartition, int]) -> None:

@@ -46,7 +46,8 @@ class CohortCommits:
         return not self._is_writing and self._can_share()
 
     async def check_history(self) -> bool:
-        return await self._alone.check_history()
+        """`write` checks the history before it sends anything, because a shared commit does that for all its workers in one request."""
+        return True
 
     async def write(self, tasks: list[RunningTask], *, is_urgent: bool) -> Offsets:
         """Share the transaction if the commit is small and can wait for the other workers."""
@@ -70,9 +71,11 @@ class CohortCommits:
                     committed=committed_offsets(tasks),
                 )
                 if await cohort.commit(share):
-                    self._steps.on_committed()
+                    self._steps.on_committed(is_shared=True)
                     return share.offsets
             cohort.decline()
+            if is_dirty:
+                await self._alone.check_history()
             offsets = await self._alone.write(tasks, is_urgent=is_urgent)
             if offsets:
                 cohort.on_committed(topics)

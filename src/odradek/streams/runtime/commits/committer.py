@@ -52,12 +52,15 @@ class Committer:
     def open_commit(self) -> int | None:
         return self._steps.open_commit
 
-    async def commit(self, only: list[RunningTask] | None = None, *, is_last: bool = False) -> bool:
+    async def commit(self, only: list[RunningTask] | None = None, *, is_last: bool = False, start_s: float | None = None) -> bool:
         """Return False if only the offsets of an at-least-once commit were not accepted. The tasks can then continue.
 
         Without a transaction, `only` selects the tasks that commit. `is_last` means that tasks will stop afterwards.
+        `start_s` is the time of the tasks' flush, if the turn has already done that.
         """
-        start_s, tasks = self._clock(), only or list(self._tasks.running.values())
+        if start_s is None:
+            start_s = self._clock()
+        tasks = only or list(self._tasks.running.values())
         is_urgent = is_last or self._schedule.is_requested or any(task.core.context.commit_requested for task in tasks)
         if any(task.state.is_dirty for task in tasks) and not await self._guarantee.check_history():
             return False
@@ -74,9 +77,10 @@ class Committer:
         finally:
             self._steps.close_commit()
         await self._history.extend_histories(tasks, is_last=is_last)
+        commit_s = self._clock() - start_s
         if only is None:
-            self._schedule.start_interval()
-        self._counters.commit_s += self._clock() - start_s
+            self._schedule.start_interval_after(commit_s)
+        self._counters.commit_s += commit_s
         await self.refresh_partition_counts()
         return True
 

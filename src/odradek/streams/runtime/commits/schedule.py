@@ -14,6 +14,8 @@ BACKLOG_OFFSETS: Final = 100
 _BACKLOG_DELAY_S: Final = 0.9
 # A worker commits early with its cohort if this share of the interval has passed since its last commit.
 _EARLY_COMMIT_SHARE: Final = 0.25
+# However long a commit takes, this share of the interval is left for processing before the next one.
+_PROCESSING_SHARE_MIN: Final = 0.25
 
 
 @final
@@ -27,6 +29,7 @@ class CommitSchedule:
         self._batches_backlog = batches_backlog
         self._clock = asyncio.get_running_loop().time
         self._committed_s = 0.0
+        self._was_shared = False
 
     def request(self) -> None:
         """Make the next commit due now, and urgent."""
@@ -39,14 +42,26 @@ class CommitSchedule:
     def start_interval(self) -> None:
         self.due_s = self._clock() + self._interval_s
 
+    def start_interval_after(self, commit_s: float) -> None:
+        """Call this after a commit that took `commit_s`. That time is part of the interval, so a record waits for only one commit.
+
+        With a backlog, or after a shared commit, the cost of the commits matters more than their delay, and a whole interval follows.
+        """
+        was_shared, self._was_shared = self._was_shared, False
+        if was_shared or self.has_backlog():
+            self.start_interval()
+        else:
+            self.due_s = self._clock() + max(self._interval_s - commit_s, _PROCESSING_SHARE_MIN * self._interval_s)
+
     def retry_in(self, delay_s: float) -> None:
         self.due_s = self._clock() + delay_s
 
     def bring_forward(self, due_s: float) -> None:
         self.due_s = min(self.due_s, due_s)
 
-    def on_committed(self) -> None:
+    def on_committed(self, *, is_shared: bool) -> None:
         self._committed_s = self._clock()
+        self._was_shared = is_shared
 
     def is_too_early(self, now_s: float) -> bool:
         """Whether the last commit is too recent for the worker to join a shared one."""
@@ -61,12 +76,17 @@ class CommitSchedule:
             for task in self._tasks.running.values()
         )
 
+    def is_due_without_backlog(self) -> bool:
+        """Whether a commit follows this turn, provided that the tasks process all their queued records."""
+        return self._clock() >= self.due_s and not self._has_lag()
+
     def has_work(self) -> bool:
         """Whether there is anything to commit."""
         return self._tasks.input.has_shared_input or any(task.state.is_dirty for task in self._tasks.running.values())
 
     def has_backlog(self) -> bool:
-        if any(task.queues.count for task in self._tasks.running.values()):
-            return True
+        return any(task.queues.count for task in self._tasks.running.values()) or self._has_lag()
+
+    def _has_lag(self) -> bool:
         running = self._tasks.running_partitions
         return any(lag > BACKLOG_OFFSETS and partition in running for partition, lag in self._tasks.input.lag().items())

@@ -66,11 +66,11 @@ class CommitSteps:
     async def send_positions(self, offsets: Mapping[TopicPartition, OffsetAndMetadata]) -> None:
         await self._writer.send_positions(self._positions.records(offsets))
 
-    def on_committed(self) -> None:
+    def on_committed(self, *, is_shared: bool = False) -> None:
         """Kafka has accepted the commit."""
         self._writer.has_written = False
         self._failures.on_committed()
-        self._schedule.on_committed()
+        self._schedule.on_committed(is_shared=is_shared)
         self._counters.commits += 1
 
     def close_commit(self) -> None:
