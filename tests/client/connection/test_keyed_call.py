@@ -8,7 +8,14 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.core.offset_calls import AT_LEADER
 from odradek.client.connection.core.keyed_call import AT_COORDINATOR, ApiResult, Findings, Outcomes, Progress, RetryDecision, in_parts
-from odradek.client.connection.core.lookups import RECENT_S, CoordinatorKind, CoordinatorLookup, KnownCoordinators, RecentLeaders, each_broker
+from odradek.client.connection.core.lookups import (
+    RECENT_S,
+    CoordinatorKind,
+    CoordinatorLookup,
+    KnownCoordinators,
+    RecentLeaders,
+    each_broker,
+)
 from odradek.client.errors import BrokerError
 from odradek.protocol.messages.find_coordinator import Coordinator, FindCoordinatorResponse
 from odradek.protocol.messages.metadata import MetadataResponse, MetadataResponsePartition, MetadataResponseTopic

@@ -220,6 +220,40 @@ def test_read_of_own_writes_waits_for_the_circuit_only_if_the_view_is_behind(ban
         bank.client.execute(LOOKUP)
 
 
+def test_read_of_own_writes_needs_no_second_poll_while_the_view_computes(bank, unpublished, monkeypatch):
+    compute, changed, latest_number = ViewWork.advance, circuit.Circuit.changed, circuit.Circuit.latest_number
+    may_compute, polls = threading.Event(), []
+
+    def compute_when_awaited(*arguments):
+        may_compute.wait()
+        return compute(*arguments)
+
+    def note_wait(*arguments):
+        may_compute.set()
+        return changed(*arguments)
+
+    def note_poll(*arguments, **options):
+        polls.append(arguments)
+        return latest_number(*arguments, **options)
+
+    monkeypatch.setattr(ViewWork, "advance", compute_when_awaited)
+    monkeypatch.setattr(circuit.Circuit, "changed", note_wait)
+    monkeypatch.setattr(circuit.Circuit, "latest_number", note_poll)
+    bank.client.execute("SET ksql.query.read.your.writes.timeout.ms = 600000")
+    try:
+        # The first reads have no plan to reuse, and a busy machine can make any read take the ordinary route.
+        for number in range(2, 50):
+            may_compute.clear()
+            polls.clear()
+            unpublished += bank.transaction(number)
+            assert bank.client.execute(LOOKUP).fetchall() == [(number,)]
+            if not polls:
+                break
+    finally:
+        may_compute.set()
+    assert not polls
+
+
 def test_read_of_own_writes_advances_the_clock_of_a_view(bank, unpublished):
     bank.client.execute("CREATE MATERIALIZED VIEW due AS SELECT id, cents FROM lines WHERE to_timestamp(cents) < now()")
     bank.client.execute("CREATE MATERIALIZED VIEW dunned AS SELECT id, cents FROM due; REFRESH MATERIALIZED VIEW dunned")

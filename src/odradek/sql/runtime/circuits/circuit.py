@@ -192,6 +192,15 @@ class Circuit:
             return False
         return all(self._is_in(member, settled) and not member.uses_clock for member in (view, *view.ancestors))
 
+    async def await_pending_frame(self, name: str) -> None:
+        """Wait briefly for the frame with the follower's commit, if that can make this view current. This sends no request."""
+        view = self._live.get(name)
+        if view is None or not self.is_attached(view) or any(member.uses_clock for member in (view, *view.ancestors)):
+            return
+        required, deadline_s = self._required_number(), self._loop.time() + TURN_S
+        while self._settled is not None and self._settled.number < required and self._loop.time() < deadline_s:
+            await self.changed(deadline_s - self._loop.time())
+
     async def version_with(self, wanted: Wanted, *, age_ms_max: float, timeout_s: float, at_least: ReadPosition = START) -> Found:
         """Like `SourceFollower.version_with`. A view that cannot reach that commit in time is returned as detached, if it has rows."""
         deadline_s = self._loop.time() + timeout_s

@@ -25,6 +25,7 @@ from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.syntax.expressions import ColumnRef
 from odradek.sql.language.syntax.parameters import nodes_of
 from odradek.sql.language.syntax.queries import CommonTable, Query, SourceRef
+from odradek.sql.runtime.circuits.circuit import Circuit
 from odradek.sql.runtime.databases.source_catalogs import SourceCatalog, SourceCatalogs
 from odradek.sql.runtime.followed.session_versions import SessionVersions
 from odradek.sql.runtime.followed.source_follower import SourceFollower
@@ -142,9 +143,18 @@ class FreshReads:
 
     def is_current(self, view: Source) -> bool:
         """Whether a circuit has this view at its follower's commit. After `await_sources`, such a view needs no `await_rows`."""
-        database = self._services.state.catalog.databases.get(self._versioning_source(view) or "")
-        circuit = None if database is None else self._queries.circuits.find(database)
+        circuit = self._circuit_of(view)
         return circuit is not None and circuit.is_current(view.name)
+
+    async def await_pending_frames(self, views: Sequence[Source]) -> None:
+        """Let the circuits apply what their followers already have. That usually makes the views current without another poll."""
+        for view in views:
+            if (circuit := self._circuit_of(view)) is not None:
+                await circuit.await_pending_frame(view.name)
+
+    def _circuit_of(self, view: Source) -> Circuit | None:
+        database = self._services.state.catalog.databases.get(self._versioning_source(view) or "")
+        return None if database is None else self._queries.circuits.find(database)
 
     def _versioning_source(self, source: Source) -> str | None:
         """The name of the database source whose versions have a table or a view. A read waits for a view's pending replacement."""

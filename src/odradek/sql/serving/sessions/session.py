@@ -349,6 +349,7 @@ class EngineSession:
         settings, state, fresh = self.settings, self._services.state, self._parts.clients.fresh
         deadline_s = await self._await_own_writes(query, settings, searched)
         views = [source for source in sources if source.upstream is None]
+        await fresh.await_pending_frames(views)
         # A command may have moved a view into a circuit whose follower was not awaited.
         is_same_state = state is self._services.state
         if not all(is_same_state and fresh.is_current(view) for view in views):
