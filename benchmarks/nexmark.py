@@ -100,7 +100,9 @@ def footprints(broker: Broker, directory: Path, name: str, record_count: int) ->
             costs_s.append(load.append(added, process_ids))
             if len(costs_s) in (first_count, GROWTH_FACTOR * first_count):
                 cpu_us = 1e6 * statistics.median(costs_s[-TIMED_ROUNDS:])
-                found.append(Footprint(state_entries(broker, prefix), sum(map(peak_mib, process_ids)), cpu_us))
+                # The rows of the result stay, so their entries do not count.
+                result_entries = len(added.expected) if QUERIES[name].counts_rows else 0
+                found.append(Footprint(state_entries(broker, prefix) - result_entries, sum(map(peak_mib, process_ids)), cpu_us))
     return found
 
 

@@ -114,7 +114,8 @@ def _drawn(rng: np.random.Generator, kind: _Kind, round_number: int, block_count
         return times_ms.astype(np.int64) // _TICK_MS * _TICK_MS
 
     def recent(newest: np.ndarray, hot_share: float, active_count: int) -> np.ndarray:
-        others = np.maximum(newest - rng.integers(active_count, size=count), 0)
+        # A negative id precedes the first round, so that all rounds have the same number of active ids.
+        others = newest - rng.integers(active_count, size=count)
         return np.where(rng.random(count) < hot_share, newest // 100 * 100, others)
 
     times_ms = in_ticks((blocks + (kind.first + ids % kind.count) / _EVENTS_PER_BLOCK) * ms_per_block)

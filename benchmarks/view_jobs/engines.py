@@ -78,7 +78,7 @@ def delete_job_topics(broker: Broker, prefix: str) -> None:
 
 
 def state_entries(broker: Broker, prefix: str) -> int:
-    """The entries that the steps of a view with one partition store. They do not include the rows of its result."""
+    """The entries that the steps of a view with one partition store. A result without a key has one for each of its rows."""
     (changelog,) = (topic for topic in _job_topics(broker, prefix) if topic.endswith("-state-changelog"))
     return key_count(broker, changelog)
 

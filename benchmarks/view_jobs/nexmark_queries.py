@@ -14,11 +14,12 @@ from benchmarks.view_jobs.job import Input, Job
 
 
 class Query(NamedTuple):
-    """A query `is_bounded` if its result needs no state for old records."""
+    """A query `is_bounded` if its result needs no state for old records. One that `counts_rows` has updates, and no key in a view."""
 
     job: Job
     oracle_query: str
     is_bounded: bool = True
+    counts_rows: bool = False
 
 
 def _query(title: str, inputs: Sequence[Input], text: str, columns: str, key: str, closed_rows: str | None = None) -> Query:
@@ -138,13 +139,13 @@ _AS_OF_IN_FLINK: Final = (
 
 # A new auction can have any earlier seller, and an as-of join keeps the last version of each auction.
 QUERIES: Final = {
-    "q3": _Q3._replace(is_bounded=False),
+    "q3": _Q3._replace(is_bounded=False, counts_rows=True),
     "q4": _Q4,
     "q5": _Q5,
     "q7": _Q7,
     "q8": _Q8,
-    "q9": _Q9,
+    "q9": _Q9._replace(counts_rows=True),
     "q11": _Q11,
-    "q20": _Q20,
+    "q20": _Q20._replace(counts_rows=True),
     "as-of": _AS_OF._replace(job=_AS_OF.job._replace(flink_query=_AS_OF_IN_FLINK), is_bounded=False),
 }
