@@ -277,8 +277,10 @@ class _Tasks(shuffled._Tasks):
         outcome.delayed = {(topic, partition, record.offset) for record in self._delayed}
 
     def append_delayed(self):
-        self._logs[self._delayed_from] += self._delayed
-        self._delayed = []
+        """The other partitions then need their last observations again."""
+        if self._delayed:
+            self._logs[self._delayed_from] += self._delayed
+            self._delayed, self._rounds = [], 0
 
     def _started(self, task_id, metadata):
         task = super()._started(task_id, metadata)
@@ -317,7 +319,6 @@ class _Tasks(shuffled._Tasks):
         """The last commits follow three observations, after which all partitions have the time of their stream."""
         self._rounds = getattr(self, "_rounds", 0) + 1
         if self._rounds > 3 and self._delayed:
-            self._rounds = 0
             self.append_delayed()
             return dict.fromkeys(self._tasks)
         if self._rounds > 3:
