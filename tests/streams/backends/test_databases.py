@@ -64,6 +64,7 @@ def random_operation(rng):
             ("get", rng.choice(KEYS)),
             ("get_many", rng.sample(KEYS, rng.randrange(len(KEYS)))),
             ("scan_many", list(zip(bounds[::2], bounds[1::2], strict=True)), rng.randint(1, 9)),
+            ("scan_each", list(zip(bounds[::2], bounds[1::2], strict=True)), rng.randint(1, 4)),
             ("put", rng.choice(KEYS), value),
             ("write", [(rng.choice(KEYS), rng.choice([None, rng.randbytes(2), rng.randbytes(2)])) for _ in range(rng.randrange(12))]),
             ("scan", rng.choice(KEYS), rng.choice([None, *KEYS]), rng.randint(1, 9), rng.random() < 0.5),

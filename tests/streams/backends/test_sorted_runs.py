@@ -29,6 +29,7 @@ def random_call(rng):
         25: ("write", [entry() for _ in range(rng.randrange(9))]),
         3: ("scan", start, rng.choice([None, end]), rng.randint(1, 9), rng.random() < 0.5),
         2: ("scan_many", list(zip(bounds[::2], bounds[1::2], strict=True)), rng.randint(1, 9)),
+        2.5: ("scan_each", list(zip(bounds[::2], bounds[1::2], strict=True)), rng.randint(1, 4)),
         0.3: ("delete_range", start, end),
     }
     return rng.choices(list(calls.values()), list(calls))[0]

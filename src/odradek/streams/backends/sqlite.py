@@ -11,7 +11,7 @@ import time
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import cached_property
-from itertools import chain, islice
+from itertools import batched, chain
 from operator import itemgetter
 from pathlib import Path
 from typing import Any, Final
@@ -41,6 +41,7 @@ COLUMNS: Final = "key BLOB NOT NULL ON CONFLICT FAIL PRIMARY KEY ON CONFLICT REP
 _LOAD_BYTES_MIN: Final = 256 << 20
 _LOAD_BYTES_MAX: Final = 2 << 30
 _ROWS_PER_CHUNK: Final = 256
+_VALUE: Final = itemgetter(1)
 _KEYS_PER_PAGE: Final = 4_096
 # Each size is one prepared statement.
 _PARAMETER_COUNTS: Final = (256, 64, 16, 4)
@@ -213,6 +214,17 @@ class SqliteBackend(Backend):
                 return super().scan_many(ranges, limit)
         return sorted(found)
 
+    def scan_each(self, ranges: Sequence[tuple[bytes, bytes]], limit: int) -> list[list[tuple[bytes, bytes]]]:
+        self.apply_staged()
+        first_keys = f"SELECT key FROM {self.table} WHERE key >= column1 AND key < column2 ORDER BY key LIMIT ?"
+        pages: dict[bytes, list[tuple[bytes, bytes]]] = {start: [] for start, _ in ranges}
+        for chunk in _parameter_lists(chain.from_iterable(ranges)):
+            wanted = ", ".join(["(?, ?)"] * (len(chunk) // 2))
+            statement = f"SELECT column1, key, value FROM (VALUES {wanted}) CROSS JOIN {self.table} ON key IN ({first_keys})"
+            for start, key, value in self._database.query(statement, *chunk, limit):
+                pages[start].append((key, value))
+        return list(map(sorted, pages.values()))
+
     def put(self, key: bytes, value: bytes | None) -> None:
         if self.staged is not None:
             self.write([(key, value)])
@@ -237,14 +249,14 @@ class SqliteBackend(Backend):
             raise self._database.failure(error) from error
 
     def _write_sorted(self, entries: Iterable[Write]) -> None:
-        remaining = iter(entries)
-        while chunk := dict(islice(remaining, _ROWS_PER_CHUNK)):
-            deleted = [] if all(chunk.values()) else [key for key, value in chunk.items() if value is None]
-            for key in deleted:
-                del chunk[key]
-            for parameters in _parameter_lists(deleted):
-                self._cursor.execute(self._deletion(len(parameters)), parameters)
-            for parameters in _parameter_lists(chain.from_iterable(chunk.items())):
+        for chunk in batched(entries, _ROWS_PER_CHUNK, strict=False):
+            inserted: Iterable[Write] = chunk
+            if not all(map(_VALUE, chunk)):
+                latest = dict(chunk)
+                for keys in _parameter_lists([key for key, value in latest.items() if value is None]):
+                    self._cursor.execute(self._deletion(len(keys)), keys)
+                inserted = [entry for entry in latest.items() if entry[1] is not None]
+            for parameters in _parameter_lists(chain.from_iterable(inserted)):
                 self._cursor.execute(self._insert + ", (?, ?)" * (len(parameters) // 2 - 1), parameters)
 
     def _deletion(self, key_count: int) -> str:
@@ -296,9 +308,8 @@ class SqliteBackend(Backend):
         self._database.query(f"DELETE FROM {self.table} WHERE key >= ? AND key < ?", start, end)
 
 
-def _parameter_lists(values: Iterable[Any]) -> Iterator[list[bytearray]]:
-    # The sqlite3 module binds a bytearray directly, but looks for an adapter for each bytes object.
-    parameters, start = list(map(bytearray, values)), 0
+def _parameter_lists(values: Iterable[Any]) -> Iterator[list[bytes]]:
+    parameters, start = list(values), 0
     while remaining := len(parameters) - start:
         count = next((one for one in _PARAMETER_COUNTS if one <= remaining), remaining)
         yield parameters[start : start + count]

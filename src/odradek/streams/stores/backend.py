@@ -33,6 +33,10 @@ class Backend(Protocol):
                 break
         return found
 
+    def scan_each(self, ranges: Sequence[tuple[bytes, bytes]], limit: int, /) -> list[list[tuple[bytes, bytes]]]:
+        """Return the first `limit` entries of each of these disjoint ranges."""
+        return [self.scan(start, end, limit) for start, end in ranges]
+
     def put(self, key: bytes, value: bytes | None, /) -> None:
         """Set a key. None deletes it."""
 

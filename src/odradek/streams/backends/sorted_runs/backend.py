@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
+from itertools import chain
 from operator import itemgetter
 from typing import Final, Protocol, final
 
@@ -45,6 +46,8 @@ _WORK_PER_WRITE: Final = 8
 _WORK_PER_SEEK: Final = 4
 # A scan that meets tombstones doubles its pages up to this size.
 _SKIPPING_PAGE_ENTRIES: Final = 1_024
+# A read of many ranges takes this many more entries from each table, because tombstones may hide some.
+_SPARE_ENTRIES: Final = 3
 # Reads start a merge when they have wasted this much work for each entry of the runs.
 _WASTE_PER_ENTRY_MAX: Final = 4
 
@@ -86,7 +89,9 @@ class RunsBackend(Backend):
     def get(self, key: bytes) -> bytes | None:
         if not self.runs:
             return self._base.get(key)
-        newest = position = self._position(key)
+        newest = position = BASE + len(self.runs) if self._filter is None else self._filter.position(key)
+        if newest <= BASE:
+            return self._base.get(key) if newest else None
         value = None
         while position > BASE and (value := self.runs[position - BASE - 1].get(key)) is None:
             position -= 1
@@ -96,15 +101,15 @@ class RunsBackend(Backend):
             self._on_wasted_lookups(newest - position)
         return None if value == TOMBSTONE else value
 
-    def _position(self, key: bytes) -> int:
-        return BASE + len(self.runs) if self._filter is None else self._filter.position(key)
-
     def get_many(self, keys: Sequence[bytes]) -> dict[bytes, bytes]:
         if not self.runs:
             return self._base.get_many(keys)
         by_position: defaultdict[int, list[bytes]] = defaultdict(list)
-        for key in keys:
-            by_position[self._position(key)].append(key)
+        if self._filter is None:
+            by_position[BASE + len(self.runs)] += keys
+        else:
+            for key, position in zip(keys, map(self._filter.position, keys), strict=True):
+                by_position[position].append(key)
         found: dict[bytes, bytes] = {}
         missed: list[bytes] = []
         missed_count = 0
@@ -145,6 +150,21 @@ class RunsBackend(Backend):
 
         return self._scan_tables(read, limit, range_count=len(ranges), reverse=False)
 
+    def scan_each(self, ranges: Sequence[tuple[bytes, bytes]], limit: int) -> list[list[Entry]]:
+        self._pattern.range_count += len(ranges)
+        if not self.runs:
+            return self._base.scan_each(ranges, limit)
+        count = limit + _SPARE_ENTRIES
+        pages_by_table = [table.scan_each(ranges, count) for table in (self._base, *self.runs)]
+        work = _WORK_PER_SEEK * len(ranges) * len(self.runs)
+        found: list[list[Entry]] = []
+        for (start, end), pages in zip(ranges, zip(*pages_by_table, strict=True), strict=True):
+            last = min([page[-1][0] for page in pages if len(page) == count], default=None)
+            entries = _live_entries(dict(chain.from_iterable(pages)), last, reverse=False)
+            found.append(entries[:limit] if last is None or len(entries) >= limit else self.scan(start, end, limit))
+        self._add_work(work)
+        return found
+
     def _scan_tables(
         self, read: Callable[[SqliteBackend, bytes | None, bytes | None, int], list[Entry]], limit: int, *, range_count: int, reverse: bool
     ) -> list[Entry]:
@@ -162,11 +182,7 @@ class RunsBackend(Backend):
                     # The table can have more entries, so nothing is known beyond this key.
                     last = page[-1][0]
             work += _WORK_PER_SEEK * range_count * len(self.runs)
-            for entry in sorted(latest.items(), key=itemgetter(0), reverse=reverse):
-                if entry[1] != TOMBSTONE:
-                    found.append(entry)
-                if entry[0] == last:
-                    break
+            found += _live_entries(latest, last, reverse=reverse)
             if last is None:
                 break
             after, count = last, max(count, min(2 * count, _SKIPPING_PAGE_ENTRIES))
@@ -308,6 +324,17 @@ class RunsBackend(Backend):
         if self.runs and not self._pattern.suits_runs:
             # Each further merge has fewer entries, until one takes a single step and leaves no run.
             self._start_merge()
+
+
+def _live_entries(latest: dict[bytes, bytes], last: bytes | None, *, reverse: bool) -> list[Entry]:
+    """Sort the entries up to and including the key `last`, without the tombstones."""
+    found: list[Entry] = []
+    for entry in sorted(latest.items(), key=itemgetter(0), reverse=reverse):
+        if entry[1] != TOMBSTONE:
+            found.append(entry)
+        if entry[0] == last:
+            break
+    return found
 
 
 def _similar_runs(runs: Sequence[Run]) -> Sequence[Run]:
