@@ -17,6 +17,7 @@ from odradek.sql.engines.views.operators.result import KeyedResult
 from odradek.sql.engines.views.plan import AggregateStep, TopStep
 from odradek.sql.language.dialect import DIALECT_SETTING
 from odradek.sql.language.functions.registry import Functions
+from odradek.streams.stores.backend import MemoryBackend
 from tests.sampling import random_seed
 from tests.sql.engines.views.circuits import REPARTITION, STATE, RunningView, plan_of
 
@@ -171,6 +172,21 @@ def test_first_rows_equal_those_of_the_general_top_step(query, partitions):
     rows, state = finished()
     assert rows == expected_rows
     assert len(state) <= len(expected_state) - len(rows)
+
+
+@pytest.mark.parametrize(
+    "query", ["SELECT k, MAX(x) FROM a GROUP BY k", "SELECT k, x FROM a QUALIFY ROW_NUMBER() OVER (PARTITION BY k ORDER BY x DESC) <= 1"]
+)
+def test_groups_that_lose_their_first_value_find_the_next_in_one_read(query):
+    view = RunningView(query, 1)
+    for key in range(100):
+        view.send("a", key, {"K": key // 2, "X": key}, partition=0)
+    view.rows()
+    for key in range(1, 100, 2):
+        view.send("a", key, None, partition=0)
+    with patch.object(MemoryBackend, "scan_each", autospec=True, side_effect=MemoryBackend.scan_each) as scan_each:
+        assert sorted(row[:2] for row in view.rows()) == [(group, 2 * group) for group in range(50)]
+    assert [len(call.args[1]) for call in scan_each.call_args_list] == [50]
 
 
 def test_repeated_distinct_value_of_a_stream_is_not_logged_again():

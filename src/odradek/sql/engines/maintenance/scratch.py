@@ -194,6 +194,9 @@ class _Entries(Backend):
     def scan_many(self, ranges: Sequence[tuple[bytes, bytes]], limit: int) -> list[tuple[bytes, bytes]]:
         return self.backend.scan_many(ranges, limit)
 
+    def scan_each(self, ranges: Sequence[tuple[bytes, bytes]], limit: int) -> list[list[tuple[bytes, bytes]]]:
+        return self.backend.scan_each(ranges, limit)
+
     def put(self, key: bytes, value: bytes | None) -> None:
         self.write([(key, value)])
 

@@ -74,11 +74,11 @@ class WholeAggregate:
                 if (entry := ordered.values.entry(row)) is not None:
                     weights[entry] = weights.get(entry, 0) + weight
             state[self._slots[call]] = weights
-        return [self._finish(key, state, 1)]
+        return self._finish([(key, state)], 1)
 
     def finish(self, partials: Iterable[Partial]) -> list[Change]:
         """Return the results of groups with these states. All calls must be summable."""
-        return [self._finish(key, state, 1) for key, state in partials]
+        return self._finish(partials, 1)
 
 
 @final

@@ -270,17 +270,23 @@ class ComputeTask:
             self._gate.on_idle()
 
     def _drain_buffer(self, step: Step) -> None:
-        inboxes, pages = self._exchange.inboxes, self._buffers[step.number].take()
-        if step is not self._paged_step or step.number in inboxes or not self._is_idle():
-            if items := list(chain.from_iterable(pages)):
+        """Run a step on its buffer page by page where possible, so that each page's objects stay in the CPU's cache."""
+        inboxes, buffer = self._exchange.inboxes, self._buffers[step.number]
+        if buffer.is_empty:
+            return
+        if step.number in inboxes:
+            buffer.add(inboxes[step.number].pop(0, []))
+        if not _takes_pages(step) or not self._is_idle():
+            if items := list(chain.from_iterable(buffer.take())):
                 inboxes[step.number][0] += items
             return
         has_published = False
-        for page in pages:
+        for page in buffer.take():
             inboxes[step.number][0] = page
             self._run_step(step)
-            self._run_step(self._view.plan.steps[-1])
-            has_published = has_published or not self._held.is_holding
+            if step is self._paged_step:
+                self._run_step(self._view.plan.steps[-1])
+                has_published = has_published or not self._held.is_holding
         # An error holds back the changes of its whole batch.
         if has_published and self._held.is_holding:
             self._held.take_back()
@@ -314,8 +320,13 @@ def _paged_step(plan: ViewPlan) -> Step | None:
     if not (result.is_unique and result.inputs[0].is_local and len(flows) == 1):
         return None
     step = flows[0].producer
-    # A group with values can be in several pages, and a retention depends on all keys.
-    return None if isinstance(step, AggregateStep) and (step.retention or not step.is_preaggregated) else step
+    # A group with values can be in several pages.
+    return None if isinstance(step, AggregateStep) and not step.is_preaggregated else step
+
+
+def _takes_pages(step: Step) -> bool:
+    """A retention depends on all keys, and a group with sorted values would be recomputed for each page."""
+    return not isinstance(step, AggregateStep) or not (step.retention or any(call.is_ordered for call in step.calls))
 
 
 def _check_format(found: str, expected: str) -> None:

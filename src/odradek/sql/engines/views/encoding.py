@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import math
 import struct
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Sequence
 from decimal import Decimal
 from functools import partial
 from operator import itemgetter
@@ -27,6 +27,8 @@ from odradek.sql.language.types.sql_types import BYTES, DOUBLE, STRING, ArrayTyp
 Change: TypeAlias = tuple[Row, int]
 
 END: Final = b"\xff"
+_ROW: Final = itemgetter(0)
+_WEIGHT: Final = itemgetter(1)
 _SIGN: Final = 1 << 63
 _INVERTED: Final = bytes(reversed(range(256)))
 _pack_double: Final = struct.Struct(">d").pack
@@ -54,20 +56,29 @@ def are_plain(types: Iterable[SqlType]) -> bool:
 def consolidator(types: Sequence[SqlType]) -> Callable[[Iterable[Change]], list[Change]]:
     """Return the function that adds up the weights of identical rows, and drops the rows whose weights cancel."""
 
-    def by_value(changes: Iterable[Change]) -> list[Change]:
-        weights: dict[Row, int] = {}
-        for row, weight in changes:
-            weights[row] = weights.get(row, 0) + weight
-        return list(filter(itemgetter(1), weights.items()))
+    is_plain = are_plain(types)
 
-    def by_bytes(changes: Iterable[Change]) -> list[Change]:
-        found: dict[bytes, Change] = {}
-        for change in changes:
-            earlier = found.get(data := pack(change[0]))
-            found[data] = change if earlier is None else (change[0], change[1] + earlier[1])
-        return list(filter(itemgetter(1), found.values()))
+    def consolidate(changes: Iterable[Change]) -> list[Change]:
+        listed = list(changes)
+        rows = rows_in(listed)
+        identities: Sequence[Hashable] = rows if is_plain else pack_all(rows)
+        if len(set(identities)) < len(listed):
+            found: dict[Hashable, Change] = {}
+            for identity, change in zip(identities, listed, strict=True):
+                earlier = found.get(identity)
+                found[identity] = change if earlier is None else (earlier[0], earlier[1] + change[1])
+            listed = list(found.values())
+        return list(filter(_WEIGHT, listed))
 
-    return by_value if are_plain(types) else by_bytes
+    return consolidate
+
+
+def rows_in(changes: Iterable[Change]) -> list[Row]:
+    return list(map(_ROW, changes))
+
+
+def weights_in(changes: Iterable[Change]) -> list[int]:
+    return list(map(_WEIGHT, changes))
 
 
 def normalized(sql_type: SqlType, value: Any) -> Any:
@@ -171,6 +182,11 @@ def _ordered_decimal(scale: int, value: Decimal) -> bytes:
 def with_tail(head: bytes, tail: bytes) -> bytes:
     """Append a packed row to a sort key, so that `tail_of` can find it."""
     return head + tail + len(tail).to_bytes(4)
+
+
+def with_tails(heads: Iterable[bytes], tails: Iterable[bytes]) -> list[bytes]:
+    """Like `with_tail`, without a call for each."""
+    return [head + tail + len(tail).to_bytes(4) for head, tail in zip(heads, tails, strict=True)]
 
 
 def tail_of(data: bytes) -> bytes:

@@ -18,7 +18,7 @@ from odradek.sql.engines.streaming.environment import Environment
 from odradek.sql.engines.streaming.processing_log import ProcessingFailure
 from odradek.sql.engines.unread_spans import SkipControl
 from odradek.sql.engines.views.doubts import DOUBT, OutputControl
-from odradek.sql.engines.views.encoding import Change, consolidator, key_getter, pack
+from odradek.sql.engines.views.encoding import Change, consolidator, key_getter, pack, pack_all, rows_in
 from odradek.sql.engines.views.event_time.idleness import TimeControl
 from odradek.sql.engines.views.large_entries import pieces_of
 from odradek.sql.engines.views.operators.accumulators import Accumulators
@@ -148,10 +148,10 @@ class Exchange:
             shrink = Accumulators(step).combiner()
 
         def deliver(items: list[Any]) -> None:
-            if stays or not rows.key_width:
+            if stays or not rows.key_width or view.partitions == 1:
                 self._deliver(self._context.partition if stays else 0, step, side, items)
             else:
-                self.distribute(step, side, items, (pack(key_of(item[0])) for item in items))
+                self.distribute(step, side, items, pack_all(list(map(key_of, rows_in(items)))))
 
         return Route(flow, step, side, transform, shrink, deliver)
 

@@ -17,7 +17,7 @@ from odradek.sql.engines.streaming.environment import is_true
 from odradek.sql.engines.streaming.processing_log import ProcessingFailure, RecordPosition, causes_of, unreadable_label
 from odradek.sql.engines.unread_spans import SpanWriter
 from odradek.sql.engines.views.doubts import EventDoubts
-from odradek.sql.engines.views.encoding import Change, key_getter, pack
+from odradek.sql.engines.views.encoding import Change, key_getter, pack, pack_all
 from odradek.sql.engines.views.exchange import Exchange, View
 from odradek.sql.engines.views.key_change import KeyChanged
 from odradek.sql.engines.views.operators.change_table import VERSIONS_KEY
@@ -217,29 +217,35 @@ class TableReader(Reader):
         self._versions: dict[bytes, tuple[int, int, bytes]] = {}
 
     def _read(self, records: Iterable[RawRecord]) -> None:
-        self._add_versions(records, self._read_row)
+        self._add_versions(records, self._read_packed)
+
+    def _read_packed(self, record: RawRecord) -> tuple[bytes, bytes] | None:
+        row = self._read_row(record)
+        return None if row is None else (pack(self._key_of(row)), pack(row))
 
     def _process_columns(self, records: Sequence[RawRecord], batch: ColumnBatch) -> None:
-        """The table's step stores packed rows, so the columns save only the decoding."""
+        """The table's step stores packed rows, so the columns end here."""
         from odradek.sql.engines.views.columns.batches import rows_of
 
-        rows = iter(rows_of(batch))
-        self._add_versions(self._pacer.paced(records), lambda record: None if record.value is None else next(rows))
+        rows = list(rows_of(batch))
+        packed = zip(pack_all(list(map(self._key_of, rows))), pack_all(rows), strict=True)
+        self._pacer.offer_pause()
+        self._add_versions(records, lambda record: None if record.value is None else next(packed))
         self._note_read(records)
 
-    def _add_versions(self, records: Iterable[RawRecord], read_row: Callable[[RawRecord], Row | None]) -> None:
-        key_of, versions = self._key_of, self._versions
+    def _add_versions(self, records: Iterable[RawRecord], read: Callable[[RawRecord], tuple[bytes, bytes] | None]) -> None:
+        """`read` returns a record's packed key and row, or None for a deletion."""
+        versions = self._versions
         for record in records:
             try:
-                row = read_row(record)
-                if record.key is None:
+                packed = read(record)
+                record_key = record.key
+                if record_key is None:
                     raise FormatError("a table's record needs a key")
-                if row is None:
-                    key, data = pack(key_of(self._read_key(record.key, record.headers))), b""
-                else:
-                    key, data = pack(key_of(row)), pack(row)
-                versions[key] = successor(versions.get(key), (record.timestamp_ms, record.partition, data))
-                self._on_readable_key(record.key)
+                key, data = packed or (pack(self._key_of(self._read_key(record_key, record.headers))), b"")
+                version = record.timestamp_ms, record.partition, data
+                versions[key] = successor(versions[key], version) if key in versions else version
+                self._on_readable_key(record_key)
             except FormatError as error:
                 self._skip(record, error)
 

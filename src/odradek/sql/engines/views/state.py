@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 from itertools import compress
@@ -91,17 +91,21 @@ class Section:
         self.writes.update(dict.fromkeys(compress(keys, added), _ONE))
         return added
 
-    def first_positive(self, prefix: bytes, count: int) -> dict[bytes, int]:
-        """In a section whose values are weights, return the first entries whose weight is positive."""
-        found: dict[bytes, int] = {}
-        start = prefix
-        while limit := count - len(found):
-            page = self.synced().scan(start, prefix + END, limit)
-            found.update({key: weight for key, value in page if (weight := unpack(value)) > 0})
-            if len(page) < limit:
-                break
-            start = page[-1][0] + b"\0"
-        return found
+    def first_positive(self, prefixes: Sequence[bytes], count: int) -> list[dict[bytes, int]]:
+        """In a section whose values are weights, return for each prefix its first entries whose weight is positive."""
+        backend = self.synced()
+        results: list[dict[bytes, int]] = []
+        for prefix, first_page in zip(prefixes, backend.scan_each([(prefix, prefix + END) for prefix in prefixes], count), strict=True):
+            found: dict[bytes, int] = {}
+            page, limit = first_page, count
+            while True:
+                found.update({key: weight for key, value in page if (weight := 1 if value == _ONE else unpack(value)) > 0})
+                if len(page) < limit or len(found) == count:
+                    break
+                limit = count - len(found)
+                page = backend.scan(page[-1][0] + b"\0", prefix + END, limit)
+            results.append(found)
+        return results
 
 
 @dataclass(kw_only=True, eq=False)

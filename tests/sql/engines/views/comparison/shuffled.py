@@ -26,7 +26,7 @@ NOW_MS = 1_800_000_000_000
 TURNS_MAX = 100_000
 # With these limits, a few rows are enough to interrupt a job and to queue input behind it.
 SMALL_LIMITS = {"scheduling.ROWS_PER_RUN": 5, "operators.join._CHANGES_PER_JOB": 2, "operators.window.MARGIN_ROWS": 1}
-SMALL_LIMITS |= {"operators.input_buffers.PAGE_KEYS": 2, "publisher._PAGE_ROWS": 2}
+SMALL_LIMITS |= {"operators.input_buffers.PAGE_KEYS": 2, "operators.aggregate.PAGE_KEYS": 2, "publisher._PAGE_ROWS": 2}
 SMALL_LIMITS |= {f"operators.{name}.PAGE_ROWS": 2 for name in ("join", "top", "result", "aggregate", "clock", "window", "deferred")}
 
 

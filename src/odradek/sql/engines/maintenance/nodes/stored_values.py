@@ -52,11 +52,12 @@ class _AggregateWithHorizons(Aggregate):
             changes = [change for change in changes if order(change[0]) < horizons.get(self.group_of(change[0]), END)]
         return super()._update_values(call, changes, removed)
 
-    def _first_candidate(self, section: Section, key: Row) -> bytes | None:
-        candidate = super()._first_candidate(section, key)
-        if candidate is None and pack(key) in self._horizons[self._calls_by_section[section]]:
+    def _first_candidates(self, section: Section, keys: list[Row]) -> list[bytes | None]:
+        candidates = super()._first_candidates(section, keys)
+        horizons = self._horizons[self._calls_by_section[section]]
+        if any(candidate is None and pack(key) in horizons for key, candidate in zip(keys, candidates, strict=True)):
             raise OverBudget
-        return candidate
+        return candidates
 
 
 @final

@@ -15,7 +15,8 @@ transaction, and the first one that flushes sends the items of all. A task with 
 
 from __future__ import annotations
 
-from itertools import repeat
+from collections.abc import Iterable, Iterator
+from itertools import batched, repeat
 from typing import Any, Final, final
 
 from odradek.sql.engines.adhoc.sources import ColumnBatch
@@ -25,7 +26,6 @@ from odradek.sql.engines.views.columns.stages import ColumnStages
 from odradek.sql.engines.views.columns.states import ColumnStates, has_column_states
 from odradek.sql.engines.views.encoding import Change
 from odradek.sql.engines.views.exchange import Route, View
-from odradek.sql.engines.views.operators.base import chunks
 from odradek.sql.engines.views.plan import AggregateStep, TopStep
 from odradek.sql.engines.views.problems import error_counts
 from odradek.sql.language.codegen.compiler import text_samples
@@ -39,7 +39,7 @@ ITEM_BYTES: Final = 128
 # The keys of the next batch may repeat less than those of the last one.
 _ITEMS_PER_ROW_MIN: Final = 0.25
 # Other views can take a turn after this many items.
-_ITEMS_PER_DELIVERY: Final = 4_096
+_ITEMS_PER_DELIVERY: Final = 1_024
 
 
 @final
@@ -94,17 +94,19 @@ class ColumnRoute:
         for route in routes:
             route.discard()
         self._pacer.offer_pause()
-        items = self._items(batch)
+        item_count = 0
+        for page in self._pacer.paced(batched(self._items(batch), _ITEMS_PER_DELIVERY, strict=False)):
+            self._route.deliver(list(page))
+            item_count += len(page)
         for route in routes:
-            route._items_per_row = max(len(items) / batch.row_count, _ITEMS_PER_ROW_MIN)
-        for part in self._pacer.paced(chunks(items, _ITEMS_PER_DELIVERY)):
-            self._route.deliver(part)
+            route._items_per_row = max(item_count / batch.row_count, _ITEMS_PER_ROW_MIN)
 
     def discard(self) -> None:
         self._held = []
         self._held_bytes.pop(self, None)
 
-    def _items(self, batch: ColumnBatch) -> list[Any]:
+    def _items(self, batch: ColumnBatch) -> Iterable[Any]:
+        """The items are created as they are read, so that only a page of them exists at a time."""
         step = self._route.step
         if isinstance(step, AggregateStep) and step.is_preaggregated:
             partials = self._states.partials(batch) if self._states else None
@@ -116,6 +118,6 @@ class ColumnRoute:
         return _consolidated(batch)
 
 
-def _consolidated(batch: ColumnBatch) -> list[Change]:
+def _consolidated(batch: ColumnBatch) -> Iterator[Change]:
     groups = group_rows(batch)
-    return list(zip(rows_of(rows_at(batch, groups.members)), groups.sizes().tolist(), strict=True))
+    return zip(rows_of(rows_at(batch, groups.members)), groups.sizes().tolist(), strict=True)

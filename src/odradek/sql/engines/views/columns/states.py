@@ -9,9 +9,9 @@ doubles is a decimal with as many places as its finest term. The order of the ro
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable, Iterator
 from decimal import Decimal
-from itertools import repeat
+from itertools import batched, chain, repeat
 from typing import Any, Final, TypeAlias, final
 
 import numpy as np
@@ -24,6 +24,7 @@ from odradek.sql.engines.views.columns.batches import columns_at, rows_at, rows_
 from odradek.sql.engines.views.columns.groups import Groups, group_rows, leading_rows
 from odradek.sql.engines.views.encoding import are_plain, key_getter
 from odradek.sql.engines.views.operators.accumulators import DOUBLE_COUNTERS, Accumulators, Partial, least
+from odradek.sql.engines.views.operators.base import PAGE_KEYS
 from odradek.sql.engines.views.plan import AggregateStep
 from odradek.sql.engines.views.relations import Call
 from odradek.sql.language.functions.java_numbers import EXACT
@@ -57,9 +58,9 @@ class ColumnStates:
         self._input = step.inputs[0]
         accumulators = Accumulators(step)
         self._calls = list(accumulators.slots)
-        self._candidates = {call: accumulators.candidate(call) for call in self._calls if call.function == "FIRST"}
+        self._candidates = {call: accumulators.candidates(call) for call in self._calls if call.function == "FIRST"}
 
-    def partials(self, batch: ColumnBatch) -> list[Partial] | None:
+    def partials(self, batch: ColumnBatch) -> Iterator[Partial] | None:
         """Return None if the values of a sum are not finite, or have too many digits. A key can occur twice, as 0.0 and as -0.0."""
         keys = columns_at(batch, range(self._input.key_width))
         groups = group_rows(keys)
@@ -72,7 +73,7 @@ class ColumnStates:
         key_rows = rows_of(rows_at(keys, groups.members))
         if not are_plain(key.type for key in self._input.keys):
             key_rows = map(key_getter(self._input.keys), key_rows)
-        return list(zip(key_rows, zip(*slots, strict=True), strict=True))
+        return zip(key_rows, zip(*slots, strict=True), strict=True)
 
     def _slots(self, call: Call, batch: ColumnBatch, groups: Groups) -> _Slots | None:
         inputs = columns_at(batch, map(self._input.columns.index, call.inputs))
@@ -104,9 +105,9 @@ class ColumnStates:
         owners, *columns = (array.to_pylist() for array in candidates.arrays)
         by_input = dict(zip(call.inputs, columns, strict=True))
         rows: Iterable[Row] = zip(*(by_input.get(column, repeat(None)) for column in self._input.columns), strict=False)
-        encode: Callable[[Row], bytes] = self._candidates[call]
+        encoded = chain.from_iterable(map(self._candidates[call], batched(rows, PAGE_KEYS, strict=False)))
         result: list[bytes | None] = [None] * len(groups.members)
-        for group, candidate in zip(owners, map(encode, rows), strict=True):
+        for group, candidate in zip(owners, encoded, strict=True):
             earlier = result[group]
             result[group] = candidate if earlier is None else least(earlier, candidate)
         return result

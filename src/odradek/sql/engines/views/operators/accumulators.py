@@ -11,11 +11,22 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import nullcontext
 from decimal import Decimal, localcontext
 from functools import partial
-from operator import itemgetter
 from typing import Any, Final, TypeAlias, final
 
+from odradek.sql.engines.adhoc.run import picker
 from odradek.sql.engines.streaming.flow import tuple_text
-from odradek.sql.engines.views.encoding import Change, are_plain, key_getter, order_encoder, pack, row_decoder, tail_of, with_tail
+from odradek.sql.engines.views.encoding import (
+    Change,
+    are_plain,
+    key_getter,
+    order_encoder,
+    pack,
+    pack_all,
+    row_decoder,
+    tail_of,
+    with_tail,
+    with_tails,
+)
 from odradek.sql.engines.views.operators import standard_sums
 from odradek.sql.engines.views.plan import AggregateStep
 from odradek.sql.engines.views.problems import RowProblems
@@ -27,6 +38,9 @@ from odradek.sql.language.types.sql_types import BIGINT, BYTES, DOUBLE, INTEGER,
 
 # The key of a group, and what to add to its state.
 Partial: TypeAlias = tuple[Row, Sequence[Any]]
+# Takes groups with their states, and returns their rows with the given weight.
+type Finish = Callable[[Iterable[Partial], int], list[Change]]
+type _OnError = Callable[[str, BaseException, None], None]
 
 _MOMENTS: Final = ("x", "x * x")
 # The function that computes the result, and the terms whose sums it needs.
@@ -42,6 +56,8 @@ OF_DOUBLES: Final[dict[str, tuple[Any, tuple[str, ...]]]] = {
 # As in `exact_sums`, the sums of doubles follow the numbers of values, infinities, negative infinities and NaNs.
 DOUBLE_COUNTERS: Final = 4
 _ANY_DECIMAL: Final = DecimalType(1, 0)
+# The code of `least` for one slot of the states `a` and `b`.
+_LEAST: Final = "(a[{0}] if b[{0}] is None or (a[{0}] is not None and a[{0}] < b[{0}]) else b[{0}])"
 
 
 def _slot_types(call: Call) -> list[SqlType]:
@@ -66,8 +82,17 @@ class Accumulators:
 
     def candidate(self, call: Call) -> Callable[[Row], bytes]:
         """Return the function that encodes a row's value for FIRST."""
-        order, index = order_encoder(call.order, self._input.columns), self._input.columns.index(call.arguments[0])
-        return lambda row: with_tail(order(row), pack((row[index],)))
+        order, value_of = self._candidate_parts(call)
+        return lambda row: with_tail(order(row), pack(value_of(row)))
+
+    def candidates(self, call: Call) -> Callable[[Sequence[Row]], list[bytes]]:
+        """Like `candidate`, for many rows."""
+        order, value_of = self._candidate_parts(call)
+        return lambda rows: with_tails(map(order, rows), pack_all(list(map(value_of, rows))))
+
+    def _candidate_parts(self, call: Call) -> tuple[Callable[[Row], bytes], Callable[[Row], Row]]:
+        columns = self._input.columns
+        return order_encoder(call.order, columns), picker([columns.index(call.arguments[0])])
 
     def combiner(self, only: Call | None = None) -> Callable[[Iterable[Change]], list[Partial]]:
         """Return the function that aggregates a batch: for one call, or else for the row count and all calls that store no values."""
@@ -121,64 +146,66 @@ class Accumulators:
 
     def merger(self) -> Callable[[Sequence[Any], Sequence[Any]], list[Any]]:
         writer = Writer(None)
-        templates = {"BYTES": writer.constant(least) + "(a[{0}], b[{0}])", "DECIMAL": writer.constant(EXACT.add) + "(a[{0}], b[{0}])"}
+        templates = {"BYTES": _LEAST, "DECIMAL": writer.constant(EXACT.add) + "(a[{0}], b[{0}])"}
         with writer.function(["a", "b"]) as name:
             slots = (templates.get(one.base, "a[{0}] + b[{0}]").format(index) for index, one in enumerate(self.types))
             writer.line(f"return [{', '.join(slots)}]")
         function: Callable[[Sequence[Any], Sequence[Any]], list[Any]] = writer.finish(name)
         return function
 
-    def finisher(self, problems: RowProblems, ordered: Mapping[Call, Callable[[Any], Any]]) -> Callable[[Row, Sequence[Any], int], Change]:
-        """Return the function from a group's key, its state and a weight to a change of the output.
-
-        For a percentile or a collection, `ordered` has the function from its slot to its result.
-        """
+    def finisher(self, problems: RowProblems, ordered: Mapping[Call, Callable[[Any], Any]]) -> Finish:
+        """For a percentile or a collection, `ordered` has the function from its slot to its result."""
         writer = Writer(None)
-        with writer.function(["key", "state", "weight"]) as name:
+        results = [
+            f"{writer.constant(ordered[call])}(state[{self.slots[call]}])"
+            if call in ordered
+            else self._result_code(writer, call, problems.on_error)
+            for call in self._step.calls
+        ]
+        with writer.function(["groups", "weight"]) as name:
             writer.line(f"{writer.constant(problems)}.weight = weight")
-            results = (
-                f"{writer.constant(ordered[call])}(state[{self.slots[call]}])"
-                if call in ordered
-                else f"{writer.constant(self.result(call, problems.on_error))}(state)"
-                for call in self._step.calls
-            )
-            writer.line(f"return key + {tuple_text(results)}, weight")
-        function: Callable[[Row, Sequence[Any], int], Change] = writer.finish(name)
+            writer.line(f"return [(key + {tuple_text(results)}, weight) for key, state in groups]")
+        function: Finish = writer.finish(name)
         return function
 
-    def result(self, call: Call, on_error: Callable[[str, BaseException, None], None]) -> Callable[[Sequence[Any]], Any]:
+    def result(self, call: Call, on_error: _OnError) -> Callable[[Sequence[Any]], Any]:
+        writer = Writer(None)
+        with writer.function(["state"]) as name:
+            writer.line(f"return {self._result_code(writer, call, on_error)}")
+        function: Callable[[Sequence[Any]], Any] = writer.finish(name)
+        return function
+
+    def _result_code(self, writer: Writer, call: Call, on_error: _OnError) -> str:
+        """Return the expression that computes a call's result from `state`."""
         slot = self.slots[call]
+        count, total = f"state[{slot}]", f"state[{slot + 1}]"
         if call.function == "COUNT":
-            return itemgetter(slot)
+            return count
         if call.function == "SUM_OF_COUNTS":
-            return itemgetter(slot + 1)
+            return total
         sql_type = call.arguments[0].type
         if call.function == "FIRST":
-            decode = row_decoder([sql_type])
-            return lambda state: state[slot] and decode(tail_of(state[slot]))[0]
+            decode = writer.constant(row_decoder([sql_type]))
+            return f"(state[{slot}] and {decode}({writer.constant(tail_of)}(state[{slot}]))[0])"
         if call.is_standard and call.function == "SUM" and sql_type in (INTEGER, BIGINT):
-            return lambda state: Decimal(state[slot + 1]) if state[slot] > 0 else None
+            return f"({writer.constant(Decimal)}({total}) if {count} > 0 else None)"
         if call.is_standard:
-            return self._standard_result(call, on_error)
+            return f"{writer.constant(self._standard_result(call, on_error))}(state)"
         if sql_type == DOUBLE:
-            finish, end = OF_DOUBLES[call.function][0], slot + len(_slot_types(call))
-            empty = math.nan if call.function.startswith("CORR") else None
-            return lambda state: finish(list(state[slot:end])) if state[slot] > 0 else empty
+            finish, end = writer.constant(OF_DOUBLES[call.function][0]), slot + len(_slot_types(call))
+            empty = writer.constant(math.nan if call.function.startswith("CORR") else None)
+            return f"({finish}([*state[{slot}:{end}]]) if {count} > 0 else {empty})"
         if call.function == "AVG":
-            return lambda state: state[slot + 1] / state[slot] if state[slot] > 0 else None
+            return f"({total} / {count} if {count} > 0 else None)"
         if isinstance(sql_type, DecimalType):
-            return lambda state: rescale(state[slot + 1], sql_type.scale) if state[slot] > 0 else None
+            return f"({writer.constant(rescale)}({total}, {sql_type.scale}) if {count} > 0 else None)"
+        integer_sum = f"({total} if {count} > 0 else None)"
+        if call.function == "PARTIAL_SUM":
+            return integer_sum
+        report_overflow = writer.constant(partial(_report_overflow, call, on_error))
+        return f"({integer_sum} if -2**63 <= {total} < 2**63 else {report_overflow}({total}))"
 
-        def total(state: Sequence[Any]) -> Any:
-            if -(2**63) <= (value := state[slot + 1]) < 2**63 or call.function == "PARTIAL_SUM":
-                return value if state[slot] > 0 else None
-            message = f"Error computing aggregate SUM({call.arguments[0].name}): {value} is out of range for BIGINT."
-            on_error(f"{message} Cast the argument to DECIMAL(38, 0).", OverflowError(message), None)
-            return None
-
-        return total
-
-    def _standard_result(self, call: Call, on_error: Callable[[str, BaseException, None], None]) -> Callable[[Sequence[Any]], Any]:
+    def _standard_result(self, call: Call, on_error: _OnError) -> Callable[[Sequence[Any]], Any]:
         slot, width, finish = self.slots[call], len(_slot_types(call)), partial(standard_sums.of_exact_values, call)
         if call.arguments[0].type == DOUBLE:
             finish = partial(standard_sums.of_doubles, call, OF_DOUBLES[call.function][0])
@@ -191,6 +218,11 @@ class Accumulators:
                 return None
 
         return result
+
+
+def _report_overflow(call: Call, on_error: _OnError, total: int) -> None:
+    message = f"Error computing aggregate SUM({call.arguments[0].name}): {total} is out of range for BIGINT."
+    on_error(f"{message} Cast the argument to DECIMAL(38, 0).", OverflowError(message), None)
 
 
 def least(one: bytes | None, other: bytes | None) -> bytes | None:

@@ -18,6 +18,8 @@ T = TypeVar("T")
 
 # About the most rows that one call of `work` handles.
 PAGE_ROWS: Final = 2_048
+# The objects that the steps create for this many keys fit into the CPU's cache, and are freed before the garbage collector scans them.
+PAGE_KEYS: Final = 1_024
 
 
 @dataclass(frozen=True)

@@ -14,12 +14,11 @@ from itertools import compress, repeat
 from operator import eq, lt
 from typing import final
 
-from odradek.sql.engines.views.encoding import END, Change, pack, pack_all, tail_of, with_tail
-from odradek.sql.engines.views.operators.base import Resources, chunks
-from odradek.sql.engines.views.operators.input_buffers import PAGE_KEYS, FirstRowsBuffer
+from odradek.sql.engines.views.encoding import END, Change, pack, tail_of
+from odradek.sql.engines.views.operators.base import PAGE_KEYS, Resources, chunks
+from odradek.sql.engines.views.operators.input_buffers import FirstRowsBuffer
 from odradek.sql.engines.views.operators.top import TopRows
 from odradek.sql.engines.views.plan import TopStep
-from odradek.sql.language.types.sql_types import Row
 
 
 @final
@@ -35,10 +34,8 @@ class FirstRow(TopRows):
             self._pacer.offer_pause()
             self._update_groups(dict(page))
 
-    def _update_groups(self, firsts: dict[bytes, tuple[bytes, Row, int]]) -> None:
-        sort_keys, rows, weights = zip(*firsts.values(), strict=True)
-        packed_rows = pack_all(rows)
-        positions = list(map(with_tail, sort_keys, packed_rows))
+    def _update_groups(self, firsts: dict[bytes, tuple[bytes, int]]) -> None:
+        positions = [position for position, _ in firsts.values()]
         if not self._step.has_single_entries:
             positions = [self._positions.prefix + group + position for group, position in zip(firsts, positions, strict=True)]
         entries = [self._boundaries.prefix + group for group in firsts]
@@ -49,9 +46,9 @@ class FirstRow(TopRows):
         replaced = [boundary for boundary in compress(boundaries, are_first) if boundary != END]
         decode, rank = self._decode, (int(self._step.shows_rank),)
         self.output += [(decode(tail_of(boundary)) + rank, -1) for boundary in replaced]
-        self.output += [(decode(data) + rank, 1) for data in compress(packed_rows, are_first)]
+        self.output += [(decode(tail_of(position)) + rank, 1) for position in compress(positions, are_first)]
         if not self._step.has_single_entries:
-            weighted = list(zip(positions, weights, strict=True))
+            weighted = [(position, weight) for position, (_, weight) in zip(positions, firsts.values(), strict=True)]
             self._positions.writes.update(dict.fromkeys(replaced))
             self._positions.writes.update((position, pack(weight)) for position, weight in compress(weighted, are_first))
             self._positions.add_weights(dict(compress(weighted, map(eq, positions, boundaries))))

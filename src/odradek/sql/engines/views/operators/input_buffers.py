@@ -7,134 +7,159 @@ A buffer instead combines the input of a step by key until the task runs its ste
     take()                        [(home, 5), (cart, 1)]
 
 The step has the same state and the same sum of its output as after all of the batches.
+The items wait as packed bytes, which need a third of the memory of their objects, and which the garbage collector does not scan.
 """
 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterator
-from typing import Any, Final, final
+from collections.abc import Iterator, Sequence
+from operator import itemgetter
+from typing import Any, final
 
-from odradek.sql.engines.views.encoding import Change, key_getter, order_encoder, pack, pack_all
+from odradek.sql.engines.views.encoding import (
+    Change,
+    key_getter,
+    order_encoder,
+    pack,
+    pack_all,
+    row_decoder,
+    rows_in,
+    tail_of,
+    unpack,
+    weights_in,
+    with_tails,
+)
 from odradek.sql.engines.views.operators.accumulators import Accumulators, Partial
-from odradek.sql.engines.views.operators.base import chunks
+from odradek.sql.engines.views.operators.base import PAGE_KEYS, chunks
 from odradek.sql.engines.views.operators.table import successor
 from odradek.sql.engines.views.plan import AggregateStep, ReadStep, Step, TableStep, TopStep
-from odradek.sql.language.types.sql_types import Row
-
-# The objects that the steps create for this many keys fit into the CPU's cache, and are freed before the garbage collector scans them.
-PAGE_KEYS: Final = 1_024
 
 
-class InputBuffer(ABC):
+class InputBuffer[V](ABC):
     """Holds items of a step's first input, by their packed keys."""
 
     def __init__(self) -> None:
-        self._entries: dict[bytes, Any] = {}
+        self._entries: dict[bytes, V] = {}
+
+    @property
+    def is_empty(self) -> bool:
+        return not self._entries
 
     def add(self, items: list[Any]) -> int:
         """Return the number of new keys."""
-        count_before = len(self._entries)
-        self._combine(items)
-        return len(self._entries) - count_before
+        entries, count_before = self._entries, len(self._entries)
+        for key, value in zip(*self._encode(items), strict=True):
+            entries[key] = self._combine(entries[key], value) if key in entries else value
+        return len(entries) - count_before
 
     def take(self) -> Iterator[list[Any]]:
         """Remove the combined items, and return them in pages. They are sorted like the state, so a page reads and writes a small range."""
         entries, self._entries = self._entries, {}
-        return (self._items_of(list(map(entries.pop, keys))) for keys in chunks(sorted(entries), PAGE_KEYS))
+        return (self._decode(keys, list(map(entries.pop, keys))) for keys in chunks(sorted(entries), PAGE_KEYS))
 
     @abstractmethod
-    def _combine(self, items: list[Any]) -> None: ...
+    def _encode(self, items: list[Any]) -> tuple[Sequence[bytes], Sequence[V]]:
+        """Return the key and the value of each item."""
 
-    def _items_of(self, entries: list[Any]) -> list[Any]:
-        return entries
+    @abstractmethod
+    def _combine(self, earlier: V, later: V) -> V: ...
+
+    @abstractmethod
+    def _decode(self, keys: list[bytes], values: list[V]) -> list[Any]: ...
 
 
 @final
-class PartialsBuffer(InputBuffer):
+class PartialsBuffer(InputBuffer[bytes]):
     """Adds up the partial states of each group."""
 
     def __init__(self, step: AggregateStep) -> None:
         super().__init__()
-        self._merge = Accumulators(step).merger()
+        accumulators = Accumulators(step)
+        self._merge = accumulators.merger()
+        self._decode_key = row_decoder(key.type for key in step.inputs[0].keys)
+        self._decode_state = row_decoder(accumulators.types)
 
-    def _combine(self, items: list[Partial]) -> None:
-        entries, merge = self._entries, self._merge
-        for group, partial in zip(pack_all([key for key, _ in items]), items, strict=True):
-            earlier = entries.get(group)
-            entries[group] = partial if earlier is None else (partial[0], tuple(merge(earlier[1], partial[1])))
+    def _encode(self, items: list[Partial]) -> tuple[list[bytes], list[bytes]]:
+        return pack_all(list(map(itemgetter(0), items))), pack_all(list(map(itemgetter(1), items)))
+
+    def _combine(self, earlier: bytes, later: bytes) -> bytes:
+        return pack(self._merge(self._decode_state(earlier), self._decode_state(later)))
+
+    def _decode(self, keys: list[bytes], values: list[bytes]) -> list[Partial]:
+        return list(zip(map(self._decode_key, keys), map(self._decode_state, values), strict=True))
 
 
 @final
-class ChangesBuffer(InputBuffer):
+class ChangesBuffer(InputBuffer[int]):
     """Adds up the weights of identical rows."""
 
-    def _combine(self, items: list[Change]) -> None:
-        entries = self._entries
-        for data, change in zip(pack_all([row for row, _ in items]), items, strict=True):
-            earlier = entries.get(data)
-            entries[data] = change if earlier is None else (change[0], earlier[1] + change[1])
+    def __init__(self, step: Step) -> None:
+        super().__init__()
+        self._decode_row = row_decoder(step.inputs[0].types)
 
-    def _items_of(self, entries: list[Change]) -> list[Change]:
-        return [change for change in entries if change[1]]
+    def _encode(self, items: list[Change]) -> tuple[list[bytes], list[int]]:
+        return pack_all(rows_in(items)), weights_in(items)
+
+    def _combine(self, earlier: int, later: int) -> int:
+        return earlier + later
+
+    def _decode(self, keys: list[bytes], values: list[int]) -> list[Change]:
+        return list(filter(itemgetter(1), zip(map(self._decode_row, keys), values, strict=True)))
 
 
 @final
-class VersionsBuffer(InputBuffer):
+class VersionsBuffer(InputBuffer[bytes]):
     """Keeps the last version of a table's key from each source partition."""
 
-    def _combine(self, items: list[Any]) -> None:
-        entries = self._entries
-        for item in items:
-            key, version = item
-            if (earlier := entries.get(key)) is None:
-                entries[key] = (item,)
-                continue
-            by_partition = {known[1]: known for _, known in earlier}
-            by_partition[version[1]] = successor(by_partition.get(version[1]), version)
-            entries[key] = tuple((key, known) for known in by_partition.values())
+    def _encode(self, items: list[Any]) -> tuple[list[bytes], list[bytes]]:
+        return list(map(itemgetter(0), items)), pack_all(list(map(itemgetter(slice(1, 2)), items)))
 
-    def _items_of(self, entries: list[Any]) -> list[Any]:
-        return [item for items in entries for item in items]
+    def _combine(self, earlier: bytes, later: bytes) -> bytes:
+        by_partition = {version[1]: version for version in unpack(earlier)}
+        (version,) = unpack(later)
+        by_partition[version[1]] = successor(by_partition.get(version[1]), version)
+        return pack(list(by_partition.values()))
+
+    def _decode(self, keys: list[bytes], values: list[bytes]) -> list[Any]:
+        return [(key, version) for key, versions in zip(keys, map(unpack, values), strict=True) for version in versions]
 
 
 @final
-class FirstRowsBuffer(InputBuffer):
-    """Keeps the first row of each group of an append-only input. As in `top`, the rows' bytes break ties."""
+class FirstRowsBuffer(InputBuffer[tuple[bytes, int]]):
+    """Keeps the first row of each group of an append-only input: its position as in `top`, and its weight."""
 
     def __init__(self, step: TopStep) -> None:
         super().__init__()
         rows = step.inputs[0]
         self._key_of = key_getter(rows.keys)
         self._order = order_encoder(step.order, rows.columns)
+        self._decode_row = row_decoder(rows.types)
 
-    def _combine(self, items: list[Change]) -> None:
-        entries, rows = self._entries, [row for row, _ in items]
-        groups = pack_all(list(map(self._key_of, rows)))
-        for group, sort_key, (row, weight) in zip(groups, map(self._order, rows), items, strict=True):
-            if not weight:
-                continue
-            first = entries.get(group)
-            if first is None or sort_key < first[0]:
-                entries[group] = sort_key, row, weight
-            elif sort_key == first[0]:
-                data, first_data = pack(row), pack(first[1])
-                if data <= first_data:
-                    entries[group] = sort_key, row, weight + first[2] if data == first_data else weight
+    def _encode(self, items: list[Change]) -> tuple[list[bytes], list[tuple[bytes, int]]]:
+        changes = list(filter(itemgetter(1), items))
+        rows = rows_in(changes)
+        positions = with_tails(map(self._order, rows), pack_all(rows))
+        return pack_all(list(map(self._key_of, rows))), list(zip(positions, weights_in(changes), strict=True))
 
-    def _items_of(self, entries: list[tuple[bytes, Row, int]]) -> list[Change]:
-        return [(row, weight) for _, row, weight in entries]
+    def _combine(self, earlier: tuple[bytes, int], later: tuple[bytes, int]) -> tuple[bytes, int]:
+        if earlier[0] == later[0]:
+            return earlier[0], earlier[1] + later[1]
+        return min(earlier, later)
 
-    def take_by_group(self) -> dict[bytes, tuple[bytes, Row, int]]:
-        """Remove and return the sort key, the row and the weight of each packed group."""
+    def _decode(self, keys: list[bytes], values: list[tuple[bytes, int]]) -> list[Change]:
+        decode = self._decode_row
+        return [(decode(tail_of(position)), weight) for position, weight in values]
+
+    def take_by_group(self) -> dict[bytes, tuple[bytes, int]]:
         entries, self._entries = self._entries, {}
         return entries
 
 
-def input_buffer(step: Step) -> InputBuffer | None:
+def input_buffer(step: Step) -> InputBuffer[Any] | None:
     """Return None if the step needs each item, or gains nothing from combined ones."""
     if isinstance(step, AggregateStep) and not step.collections:
-        return PartialsBuffer(step) if step.is_preaggregated else ChangesBuffer()
+        return PartialsBuffer(step) if step.is_preaggregated else ChangesBuffer(step)
     if isinstance(step, TopStep) and step.keeps_first_row:
         return FirstRowsBuffer(step)
     if isinstance(step, TableStep):

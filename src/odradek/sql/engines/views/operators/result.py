@@ -4,11 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from hashlib import blake2b
-from itertools import compress
+from itertools import compress, repeat
 from operator import eq
 from typing import Final, TypeAlias, final
 
-from odradek.sql.engines.views.encoding import Change, are_plain, consolidator, key_getter, pack, pack_all, row_decoder, unpack
+from odradek.sql.engines.views.encoding import (
+    Change,
+    are_plain,
+    consolidator,
+    key_getter,
+    pack,
+    pack_all,
+    row_decoder,
+    rows_in,
+    unpack,
+    weights_in,
+)
 from odradek.sql.engines.views.operators.base import PAGE_ROWS, Operator, Resources
 from odradek.sql.engines.views.plan import ResultStep
 from odradek.sql.language.types.sql_types import Row
@@ -52,18 +63,14 @@ class KeyedResult(Operator):
 
     def _replacements(self, changes: list[Change]) -> dict[Row, Row | None] | None:
         """Return the new row of each changed key, if no key has more than one insertion and one removal. They need no consolidation."""
-        key_of = self._key_of
-        shown: dict[Row, Row | None] = {}
-        removed: dict[Row, Row] = {}
-        for row, weight in changes:
-            key = key_of(row) or ONLY_ROW
-            if weight == 1 and shown.get(key) is None:
-                shown[key] = row
-            elif weight == -1 and key not in removed:
-                removed[key] = row
-                shown.setdefault(key)
-            else:
-                return None
+        rows, weights = rows_in(changes), weights_in(changes)
+        keys = list(map(self._key_of, rows)) if self._width else [ONLY_ROW] * len(rows)
+        removed = dict(compress(zip(keys, rows, strict=True), map(eq, weights, repeat(-1))))
+        added = dict(compress(zip(keys, rows, strict=True), map(eq, weights, repeat(1))))
+        if len(removed) + len(added) < len(changes):
+            return None
+        shown: dict[Row, Row | None] = dict.fromkeys(removed)
+        shown.update(added)
         old_rows, new_rows = list(removed.values()), list(map(shown.__getitem__, removed))
         are_same = map(eq, old_rows, new_rows) if self._is_plain else map(eq, pack_all(old_rows), pack_all(new_rows))
         for key in compress(removed, are_same):

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from itertools import compress, repeat
+from operator import ne
 from typing import Any
 
-from odradek.sql.engines.views.encoding import pack, row_decoder, unpack
+from odradek.sql.engines.views.encoding import pack_all, row_decoder, unpack
 from odradek.sql.engines.views.operators.base import Operator, Resources
 from odradek.sql.engines.views.plan import TableStep
 
@@ -26,30 +28,30 @@ class Table(Operator):
         self.on_replaced: Callable[[Any, Any], None] | None = None
 
     def accept(self, side: int, items: list[Any]) -> None:
-        prefix, writes, decode, output = self._versions.prefix, self._versions.writes, self._decode, self.output
-        updates: dict[bytes, list[Any]] = {}
-        for key, version in items:
-            earlier = updates.get(key := prefix + key)
-            updates[key] = [version] if earlier is None else _merged(earlier, [version])
+        prefix = self._versions.prefix
+        updates = {prefix + key: [version] for key, version in items}
+        if len(updates) < len(items):
+            updates = {}
+            for key, version in items:
+                earlier = updates.get(entry := prefix + key)
+                updates[entry] = [version] if earlier is None else _merged(earlier, [version])
         stored = self._versions.get_many(updates)
-        for key, versions in updates.items():
-            old, previous = b"", None
-            if key in stored:
-                earlier = unpack(stored[key])
-                old, previous, versions = earlier[-1][2], earlier[-1], _merged(earlier, versions)
-            writes[key] = pack(versions)
-            if self.on_replaced:
-                self.on_replaced(previous, versions[-1])
-            if (new := versions[-1][2]) != old:
-                if old:
-                    output.append((decode(old), -1))
-                if new:
-                    output.append((decode(new), 1))
+        old_versions = [None if data is None else unpack(data) for data in map(stored.get, updates)]
+        new_versions = [new if old is None else _merged(old, new) for old, new in zip(old_versions, updates.values(), strict=True)]
+        self._versions.writes.update(zip(updates, pack_all(new_versions), strict=True))
+        if self.on_replaced:
+            for old, new in zip(old_versions, new_versions, strict=True):
+                self.on_replaced(old and old[-1], new[-1])
+        old_rows = [b"" if versions is None else versions[-1][2] for versions in old_versions]
+        new_rows = [versions[-1][2] for versions in new_versions]
+        are_changed = list(map(ne, old_rows, new_rows))
+        for rows, weight in ((old_rows, -1), (new_rows, 1)):
+            self.output += zip(map(self._decode, filter(None, compress(rows, are_changed))), repeat(weight))
 
 
 def _merged(earlier: list[Any], later: list[Any]) -> list[Any]:
     if len(earlier) == len(later) == 1 and earlier[0][1] == later[0][1]:
-        return [successor(earlier[0], later[0])]
+        return later if later[0][0] >= earlier[0][0] else [successor(earlier[0], later[0])]
     by_partition = {version[1]: version for version in earlier}
     for version in later:
         by_partition[version[1]] = successor(by_partition.get(version[1]), version)

@@ -7,7 +7,7 @@ number of rows can share. A full group also stores its last visible position, an
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any, TypeAlias, final
 
 from odradek.sql.engines.views.encoding import (
@@ -27,6 +27,8 @@ from odradek.sql.engines.views.plan import TopStep
 
 # The visible copies of each position, by the position and the rank that it shows.
 _Visible: TypeAlias = dict[tuple[bytes, int], int]
+# A group whose top may change, its boundary, and its changed positions up to that boundary.
+type _Affected = tuple[bytes, bytes, list[bytes]]
 
 
 class _Top(Operator):
@@ -45,24 +47,23 @@ class _Top(Operator):
         before: _Visible = {}
         after: _Visible = {}
         written: dict[bytes, int] = {}
-        affected = []
+        # By the number of positions to read.
+        affected: defaultdict[int, list[_Affected]] = defaultdict(list)
         for group, deltas in groups.items():
-            if min(deltas) <= (boundary := stored.get(boundaries.prefix + group, END)):
-                affected.append((group, boundary))
+            boundary = stored.get(boundaries.prefix + group, END)
+            if near := [position for position in deltas if position <= boundary]:
+                # Each insertion can have pushed one position out of the top.
+                affected[step.last if step.stores_only_top else step.last + len(near)].append((group, boundary, near))
             if not step.stores_only_top:
                 written.update(deltas)
         totals = positions.add_weights(written)
         written = {}
-        for group, boundary in affected:
+        for (group, boundary, near), first in self._with_first_positions(affected):
             deltas = groups[group]
             if step.stores_only_top:
-                old = positions.first_positive(positions.prefix + group, step.last)
-                new = old | {one: old.get(one, 0) + delta for one, delta in deltas.items()}
+                old, new = first, first | {position: first.get(position, 0) + delta for position, delta in deltas.items()}
             else:
-                # Each insertion can have pushed one position out of the top.
-                near = [one for one in deltas if one <= boundary]
-                new = positions.first_positive(positions.prefix + group, step.last + len(near))
-                old = new | {one: totals[one] - deltas[one] for one in near}
+                old, new = first | {position: totals[position] - deltas[position] for position in near}, first
             add_visible(step, old, before)
             if (last := add_visible(step, new, after)) != boundary:
                 boundaries.writes[boundaries.prefix + group] = None if last == END else last
@@ -71,6 +72,11 @@ class _Top(Operator):
             cost += min(len(new), step.last)
         positions.add_weights(written)
         return before, after, cost
+
+    def _with_first_positions(self, affected: Mapping[int, list[_Affected]]) -> Iterator[tuple[_Affected, dict[bytes, int]]]:
+        prefix = self._positions.prefix
+        for count, groups in affected.items():
+            yield from zip(groups, self._positions.first_positive([prefix + group for group, _, _ in groups], count), strict=True)
 
 
 def add_visible(step: TopStep, weights: Mapping[bytes, int], visible: _Visible) -> bytes:
