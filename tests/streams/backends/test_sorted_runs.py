@@ -8,6 +8,7 @@ from contextlib import closing
 import pytest
 
 from odradek.streams.backends.sorted_runs.database import RunsDatabase
+from odradek.streams.backends.sorted_runs.run import Run
 from odradek.streams.backends.sqlite import SqliteDatabase
 from odradek.streams.stores.backend import MemoryBackend
 from tests.streams.backends.tiny_runs import use_tiny_runs
@@ -50,9 +51,12 @@ def test_merges_with_loads_rollbacks_and_crashes_keep_the_latest_writes(tmp_path
             saved = model.scan(*ALL)
         elif chance < 0.055:
             database.start_loading()
-        elif chance < 0.06:
-            if rng.random() < 0.5:
+        elif chance < 0.07:
+            if (ending := rng.choice(["rollback", "stop", "crash"])) == "rollback":
                 database.rollback()
+            elif ending == "stop":
+                database.close()
+                database = RunsDatabase(directory, ["store"])
             else:
                 directory = shutil.copytree(directory, tmp_path / str(step))
                 database.close()
@@ -115,6 +119,22 @@ def test_scattered_writes_leave_the_table_unchanged_until_reads_pay_for_the_merg
 )
 def test_writes_that_gain_nothing_from_runs_stay_in_place(database, load):
     assert update(database, **load).runs == []
+
+
+@pytest.mark.parametrize("ending", ["rollback", "stop"])
+def test_lookups_after_a_rollback_or_a_stop_read_only_the_table_that_has_their_key(database, ending, monkeypatch):
+    update(database, SCATTERED).put(b"uncommitted", b"")
+    if ending == "stop":
+        database.close()
+        database = RunsDatabase(database.directory, ["store"])
+    else:
+        database.rollback()
+    with closing(database):
+        backend = database.backend("store")
+        assert backend.runs
+        monkeypatch.setattr(Run, "get", lambda *_: pytest.fail("a run was read"))
+        monkeypatch.setattr(Run, "key_pages", lambda *_: pytest.fail("the filter was built again"))
+        assert backend.get(b"%08d" % SCATTERED[0]) == b"new"
 
 
 def test_a_reader_that_ignores_runs_does_not_get_their_checkpoint(database):

@@ -63,6 +63,8 @@ class RunTables(Protocol):
 
     def new_run(self, base: SqliteBackend, runs: Sequence[Run]) -> Run: ...
 
+    def take_filter(self, base: SqliteBackend) -> RunFilter | None: ...
+
 
 @final
 class RunsBackend(Backend):
@@ -72,13 +74,24 @@ class RunsBackend(Backend):
         self._database = database
         self._base = base
         self._pattern = WritePattern(base)
+        self._filter: RunFilter | None = None
+        # Whether the filter is still right after a rollback. Added keys keep it so, but a merge and a new filter do not.
+        self._is_filter_committed = False
         self.load_runs()
 
+    @property
+    def committed_filter(self) -> RunFilter | None:
+        return self._filter if self._is_filter_committed and self.runs else None
+
     def load_runs(self) -> None:
-        """Continue with the runs that the database has. The filter is built only once it is missed, so that a restart stays quick."""
-        self.runs = self._database.saved_runs(self._base)
+        """Continue with the runs that the database has. A lost filter is built only once it is missed, so that a restart stays quick."""
+        saved_filter = self._database.take_filter(self._base)
+        self._filter = self.committed_filter or saved_filter
+        self._is_filter_committed = True
+        self.runs: list[Run] = self._database.saved_runs(self._base)
+        if self._filter is not None:
+            self._filter.limit(BASE + len(self.runs))
         self._open_run: Run | None = None
-        self._filter: RunFilter | None = None
         self._pending_max = PENDING_ENTRIES_MAX
         self._merge: Merge | None = None
         # What reads have wasted since the last merge, or during a merge what has been paid and not yet done.
@@ -201,11 +214,12 @@ class RunsBackend(Backend):
         if base_count <= _FILTERED_ENTRIES_MAX:
             tables.insert(0, self._base)
             first_position = BASE
-        run_filter = RunFilter(first_position - 1)
+        run_filter = RunFilter.with_any_key_at(first_position - 1)
         for position, table in enumerate(tables, first_position):
             for keys in table.key_pages():
                 run_filter.add(keys, position)
         self._filter = run_filter
+        self._is_filter_committed = False
 
     def _count_base(self) -> int:
         count = self._base.count(PENDING_ENTRIES_MAX)
@@ -263,6 +277,7 @@ class RunsBackend(Backend):
 
     def on_commit(self) -> None:
         self._pattern.commit_count += 1
+        self._is_filter_committed = True
         if self._open_run is not None and self._open_run.entry_count >= _COMMITTED_ENTRIES_MAX:
             self._close_run()
 
@@ -292,10 +307,14 @@ class RunsBackend(Backend):
                 run.clear()
             del self.runs[-len(sources) :]
             target.entry_count = target.count(_COMBINED_ENTRIES_MAX)
-            if self._filter is not None:
-                self._filter.merge(BASE + len(self.runs), len(sources))
+            self._on_merged(BASE + len(self.runs), len(sources))
         if self._merge is None and len(self.runs) >= _RUNS_MAX:
             self._start_merge()
+
+    def _on_merged(self, position: int, run_count: int) -> None:
+        if self._filter is not None:
+            self._filter.merge(position, run_count)
+            self._is_filter_committed = False
 
     def _start_merge(self) -> None:
         self._open_run = None
@@ -319,8 +338,7 @@ class RunsBackend(Backend):
         self._merge = None
         self._work = 0
         self._count_base()
-        if self._filter is not None:
-            self._filter.merge(BASE, len(merge.sources))
+        self._on_merged(BASE, len(merge.sources))
         if self.runs and not self._pattern.suits_runs:
             # Each further merge has fewer entries, until one takes a single step and leaves no run.
             self._start_merge()

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import json
+import sqlite3
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final, final
 
 from odradek.streams.backends.sorted_runs.backend import RunsBackend
 from odradek.streams.backends.sorted_runs.run import Run
+from odradek.streams.backends.sorted_runs.run_filter import RunFilter
 from odradek.streams.backends.sqlite import COLUMNS, SqliteBackend, SqliteDatabase
+from odradek.streams.errors import StoreError
 
 # A reader that ignores the runs would see outdated entries. It takes the first row for the checkpoint, finds a changelog there that no
 # task has, and therefore restores the state.
@@ -21,8 +25,8 @@ class RunsDatabase(SqliteDatabase):
     """The runs and their list are tables of the same database, so they commit and roll back with the checkpoint."""
 
     def __init__(self, directory: Path, stores: Collection[str]) -> None:
-        super().__init__(directory, stores)
         self._stores: dict[str, RunsBackend] = {}
+        super().__init__(directory, stores)
 
     def backend(self, store: str) -> RunsBackend:
         if store not in self._stores:
@@ -43,9 +47,42 @@ class RunsDatabase(SqliteDatabase):
         for backend in self._stores.values():
             backend.load_runs()
 
+    def failure(self, error: sqlite3.Error | OSError) -> StoreError:
+        """Nothing may be written after a failure."""
+        self._stores = {}
+        return super().failure(error)
+
+    def close(self) -> None:
+        """Save the filters, so that a restart need not read all keys of the runs."""
+        if any(backend.committed_filter for backend in self._stores.values()):
+            # The next process can also build them again.
+            with suppress(StoreError):
+                self._save_filters()
+        self._stores = {}
+        super().close()
+
+    def _save_filters(self) -> None:
+        self.rollback()
+        self.query("CREATE TABLE IF NOT EXISTS filters (base TEXT PRIMARY KEY, slots BLOB NOT NULL)")
+        for name, backend in self._stores.items():
+            if (run_filter := backend.committed_filter) is not None:
+                self.query("INSERT OR REPLACE INTO filters VALUES (?, ?)", self._store_table(name).table, run_filter.slots)
+        self.query("COMMIT")
+
+    def take_filter(self, base: SqliteBackend) -> RunFilter | None:
+        """Its deletion commits with the store's next writes, which the saved filter would miss."""
+        if not self._has_table("filters"):
+            return None
+        rows = self.query("SELECT slots FROM filters WHERE base = ?", base.table)
+        self.query("DELETE FROM filters WHERE base = ?", base.table)
+        return RunFilter(bytearray(rows[0][0])) if rows else None
+
+    def _has_table(self, name: str) -> bool:
+        return bool(self.query("SELECT 1 FROM sqlite_master WHERE name = ?", name))
+
     def saved_runs(self, base: SqliteBackend) -> list[Run]:
         """Return the runs of a store's table, from the oldest to the newest."""
-        if not self.query("SELECT 1 FROM sqlite_master WHERE name = 'runs'"):
+        if not self._has_table("runs"):
             return []
         rows = self.query("SELECT name, entry_count FROM runs WHERE base = ? ORDER BY position", base.table)
         return [Run(self, self._cursor, name, entry_count) for name, entry_count in rows]
