@@ -262,7 +262,7 @@ class _TimeIndexedBackend:
     def __init__(self, backend: Backend, store: SegmentedStore[Any, Any]) -> None:
         self._backend, self._store = backend, store
         self.get, self.scan, self.delete_range = backend.get, backend.scan, backend.delete_range
-        self.get_many, self.scan_many = backend.get_many, backend.scan_many
+        self.get_many, self.scan_many, self.scan_each = backend.get_many, backend.scan_many, backend.scan_each
 
     def put(self, key: bytes, value: bytes | None) -> None:
         self.write([(key, value)])

@@ -200,8 +200,10 @@ class Aggregate(Operator):
         if len(deltas) < len(entries):
             # Any row of an entry stands for all of them.
             index_by_entry = dict(zip(entries, range(len(entries)), strict=True))
-            pick = picker(list(map(index_by_entry.__getitem__, deltas)))
-            rows, groups, values = pick(rows), pick(groups), pick(values)
+            indexes = list(map(index_by_entry.__getitem__, deltas))
+            rows = list(map(rows.__getitem__, indexes))
+            groups = list(map(groups.__getitem__, indexes))
+            values = list(map(values.__getitem__, indexes))
         if call.distinct:
             return self._distinct[call](compress(zip(rows, signs, strict=True), signs))
         return self._least_candidates(call, compress(zip(rows, groups, values, signs, strict=True), signs), removed)
@@ -213,7 +215,8 @@ class Aggregate(Operator):
         for row, group, candidate, sign in flips:
             if group not in found:
                 found[group] = self._key_of(row), [], []
-            found[group][1 if sign > 0 else 2].append(candidate)
+            _, appeared, disappeared = found[group]
+            (appeared if sign > 0 else disappeared).append(candidate)
         partials: list[Partial] = []
         for group, (key, appeared, disappeared) in found.items():
             state = self._accumulators.empty.copy()
