@@ -143,7 +143,7 @@ class InternalTopics:
         return frozenset(name for name in changelogs if name in used or not name.startswith(prefixes))
 
     async def _create(self, topics: Mapping[str, InternalTopic]) -> None:
-        for _ in range(_CREATION_ATTEMPTS):
+        for attempt in range(1, _CREATION_ATTEMPTS + 1):
             counts = await self._counts(topics) if topics else {}
             _check_counts(topics, counts)
             if not (missing := {name: self._new_topic(topic) for name, topic in topics.items() if name not in counts}):
@@ -152,7 +152,12 @@ class InternalTopics:
             for name in created.done:
                 log.info("created an internal topic", extra={"topic": name, "partitions": missing[name].partition_count})
             for name, error in created.refused.items():
-                if not error.retriable and not (isinstance(error, BrokerError) and error.code == ErrorCode.TOPIC_ALREADY_EXISTS):
+                code = error.code if isinstance(error, BrokerError) else None
+                # While a cluster starts, it can have fewer brokers than its own default needs.
+                lacks_brokers = code == ErrorCode.INVALID_REPLICATION_FACTOR and self._settings[REPLICATION_FACTOR] == -1
+                if lacks_brokers and attempt == 1:
+                    log.warning("waiting for more brokers to create an internal topic", extra={"topic": name, "reason": str(error)})
+                if not (error.retriable or code == ErrorCode.TOPIC_ALREADY_EXISTS or (lacks_brokers and attempt < _CREATION_ATTEMPTS)):
                     raise AssignmentError(f"the internal topic {name} cannot be created: {error}") from error
             await asyncio.sleep(_RETRY_S)
         raise OperationTimedOut("the internal topics were not created in time")
