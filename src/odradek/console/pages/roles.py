@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from http import HTTPStatus
 from typing import Final, NamedTuple
 
@@ -21,6 +22,7 @@ from odradek.security.acl import ROLE_PREFIX, principal_mistake
 from odradek.security.roles import Memberships, is_membership, member_principal, role_principal
 from odradek.security.sentences import quoted, who
 from odradek.sql.language.syntax.formatting import reassign_statement
+from odradek.web.clients.connect import connector_owners
 
 routes: Final = Routes()
 
@@ -118,12 +120,9 @@ async def _owned_connectors(page: Page, role: str) -> list[str]:
     if page.cluster.connect is None:
         return []
     worker = page.access.service("Connect", page.cluster.connect)
-    owned = []
-    for name in sorted(await worker.call("GET", "connectors")):
-        response = await worker.call("GET", "connectors", name, "owner", accepted=(HTTPStatus.NOT_FOUND,))
-        if response.get("owner") == role:
-            owned.append(f"the connector {quoted(name)}")
-    return owned
+    read = partial(worker.call, "GET", accepted=(HTTPStatus.NOT_FOUND,))
+    owners = await connector_owners(await worker.call("GET", "connectors"), read)
+    return [f"the connector {quoted(name)}" for name, owner in owners.items() if owner == role]
 
 
 @routes.action("/security/roles/delete")

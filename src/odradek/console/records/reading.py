@@ -70,22 +70,25 @@ class TopicReader:
 
     async def scan(self, scan: Scan) -> AsyncGenerator[None]:
         """Run a scan, and yield after each fetch."""
-        needed = self._search.limit + 1
+        needed, is_backward = self._search.limit + 1, self._search.is_backward
         for partition, window in scan.windows():
             found: deque[Row] = deque(maxlen=needed)
             before = scan.scanned
-            times_ms: list[int] = []
+            reached_ms: int | None = None
             async with aclosing(self.fetches(partition, window)) as fetches:
                 async for read in fetches:
-                    count = needed if self._search.is_backward else needed - len(found)
-                    found += await asyncio.to_thread(self._rows, read, count, times_ms, is_last=self._search.is_backward)
+                    count = needed if is_backward else needed - len(found)
+                    rows, edge_ms = await asyncio.to_thread(self._rows, read, count, is_last=is_backward)
+                    found += rows
+                    if edge_ms is not None and (reached_ms is None or not is_backward):
+                        reached_ms = edge_ms
                     scan.scanned = before + min(read.fetched.next_offset, window.until) - window.first
-                    if not self._search.is_backward and len(found) == needed:
+                    if not is_backward and len(found) == needed:
                         break
                     yield
             scan.add(list(found))
-            if times_ms:
-                scan.reach(partition, times_ms[0] if self._search.is_backward else times_ms[-1])
+            if reached_ms is not None:
+                scan.reach(partition, reached_ms)
             yield
 
     async def tail(self, positions: dict[int, int]) -> AsyncGenerator[tuple[list[Row], int, int]]:
@@ -108,7 +111,8 @@ class TopicReader:
                 skipped -= len(window)
                 async with aclosing(self.fetches(index, window)) as fetches:
                     async for read in fetches:
-                        rows += await asyncio.to_thread(self._rows, read, TAIL_ROWS_MAX + 1, [], is_last=True)
+                        matches, _ = await asyncio.to_thread(self._rows, read, TAIL_ROWS_MAX + 1, is_last=True)
+                        rows += matches
                         rows.sort(key=lambda row: (row.timestamp_ms, row.offset), reverse=True)
                         del rows[TAIL_ROWS_MAX + 1 :]
             positions = ends
@@ -146,16 +150,21 @@ class TopicReader:
             if matches is None or matches(decode(record)):
                 yield record
 
-    def _rows(self, read: ReadBatches, count: int, times_ms: list[int], *, is_last: bool) -> list[Row]:
-        """The first or last `count` matches of a fetch. The timestamp of each record that it tests is appended to `times_ms`."""
+    def _rows(self, read: ReadBatches, count: int, *, is_last: bool) -> tuple[list[Row], int | None]:
+        """The first `count` matches of a fetch and the timestamp of the last tested record, or with `is_last` the reverse."""
+        edge_ms: int | None = None
 
         def noted() -> Iterator[Record]:
+            nonlocal edge_ms
             for record in read.records():
-                times_ms.append(record.timestamp)
+                if edge_ms is None or not is_last:
+                    edge_ms = record.timestamp
                 yield record
 
         records = self._matching(read.partition.partition, noted())
-        return [self.decoder.row(record) for record in (deque(records, maxlen=count) if is_last else islice(records, count))]
+        kept = deque(records, maxlen=count) if is_last else islice(records, count)
+        rows = [self.decoder.row(record) for record in kept]
+        return rows, edge_ms
 
     async def _offsets(self, position: Position) -> dict[int, int]:
         found = await OffsetFinder(self._admin.requester, READ_TIMEOUT_S).offsets(position, self._partitions)

@@ -12,7 +12,8 @@ from typing import Final, final
 from odradek.base.errors import OdradekError
 from odradek.changes.envelopes import DELETE, MESSAGE, TRUNCATE, operation_of
 from odradek.client import ConsumerRecord
-from odradek.console.view.exact_json import exact_json, parse_exact
+from odradek.console.view.exact_json import parse_exact
+from odradek.console.view.formats import as_text
 from odradek.console.view.highlighting import hex_dump
 from odradek.serde import RegistryClient
 from odradek.serde.frame import read_frame
@@ -137,7 +138,7 @@ def _shown_field(data: object) -> Shown:
         return Shown("null")
     kind = "json" if isinstance(data, dict | list | int | float) else "text"
     try:
-        text = exact_json(data) if kind == "json" else str(data)
+        text = as_text(data) if kind == "json" else str(data)
     except RecursionError:
         return Shown("text", "(nested too deeply)", is_cut=True)
     return Shown(kind, text[:FIELD_CHARACTERS_MAX], is_cut=len(text) > FIELD_CHARACTERS_MAX)

@@ -1,36 +1,26 @@
-"""Parses and writes JSON without changing the digits of a number."""
+"""Parses JSON without changing the digits of a number. `formats.as_text` writes them again."""
 
 from __future__ import annotations
 
 import json
-from typing import Any, Final, final
+from typing import Any, Final
 
-from odradek.toolkit.display.shown_data import compact_json
-
-
-@final
-class WrittenNumber(float):
-    """`str` returns the original digits, including the trailing zeros of a decimal."""
-
-    def __init__(self, text: str) -> None:
-        self._text = text
-
-    def __str__(self) -> str:
-        return self._text
+from odradek.base.long_numbers import LongNumber
 
 
-_DECODER: Final = json.JSONDecoder(parse_float=WrittenNumber)
+def _written_number(text: str) -> float:
+    """Unlike `long_numbers.loads`, this also keeps the trailing zeros of a decimal, and NaN."""
+    nearest = float(text)
+    if repr(nearest) == text:
+        return nearest
+    number = LongNumber(nearest)
+    number.text = text
+    return number
+
+
+_DECODER: Final = json.JSONDecoder(parse_float=_written_number, parse_constant=_written_number)
 
 
 def parse_exact(text: str) -> Any:
     """Raises ValueError or RecursionError."""
     return _DECODER.decode(text)
-
-
-def exact_json(data: object) -> str:
-    """Compact JSON."""
-    if isinstance(data, dict):
-        return "{" + ",".join(f"{compact_json(str(name))}:{exact_json(member)}" for name, member in data.items()) + "}"
-    if isinstance(data, list):
-        return "[" + ",".join(map(exact_json, data)) + "]"
-    return str(data) if isinstance(data, WrittenNumber) else compact_json(data)

@@ -6,10 +6,11 @@ import re
 from datetime import UTC, datetime
 from typing import Final
 
+from odradek.base import long_numbers
 from odradek.base.name_lists import counted as counted
 from odradek.base.units import bytes_text
 from odradek.config.topic.setting_units import in_words
-from odradek.console.view.exact_json import exact_json
+from odradek.toolkit.display.shown_data import compact_json
 
 MISSING: Final = "–"
 # Control characters and bidirectional overrides, which could hide or reorder the text around them.
@@ -82,7 +83,9 @@ def exact_name(name: str) -> str:
 
 def as_text(data: object) -> str:
     """A string unchanged, and other JSON types as JSON."""
-    return data if isinstance(data, str) else exact_json(data)
+    if isinstance(data, str):
+        return data
+    return long_numbers.dumps(data) if long_numbers.has_long_number([data]) else compact_json(data)
 
 
 def operator_label(name: str) -> str:

@@ -6,7 +6,7 @@ import json
 import os
 import ssl
 from base64 import b64encode
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import cached_property
 from http import HTTPStatus
 from http.client import HTTPException
@@ -91,6 +91,14 @@ class WorkerClient:
         """The worker's validation result, with `warnings`. Raises ExplainedError."""
         query = "warnings=true&permissions=true" if with_permissions else "warnings=true"
         return self.ask("PUT", "connector-plugins", connector_class, "config", "validate", query=query, body=config)
+
+
+async def connector_owners(names: Iterable[str], read: Callable[..., Awaitable[Mapping[str, Any]]]) -> dict[str, str | None]:
+    """`WorkerClient.owners` for an asynchronous client. `read` gets the parts of a path, and accepts HTTP 404.
+
+    That status means that the connector has just been deleted, or that the worker is Java's.
+    """
+    return {name: (await read("connectors", name, "owner")).get("owner") for name in sorted(names)}
 
 
 def explicit_login(url: str) -> tuple[str, str] | None:

@@ -34,7 +34,7 @@ from odradek.sql.runtime.server.settings import (
     SqlSettings,
     hidden,
 )
-from odradek.web.clients.connect import kept_slot_warning
+from odradek.web.clients.connect import connector_owners, kept_slot_warning
 from odradek.web.exchange import exchanged
 
 OWNER_SETTING: Final = "odradek.owner"
@@ -109,15 +109,15 @@ class Connectors:
         """The principal that owns each connector. It is empty without a configured worker."""
         if not self._settings.given.get(CONNECT_URL.name):
             return {}
-        owners = {}
-        for name in sorted(await self.call("list connectors", "GET", "connectors")):
-            try:
-                owners[name] = (await self.call("read a connector's owner", "GET", "connectors", name, "owner"))["owner"]
-            except ConnectFailed as error:
-                # The connector has just been deleted, or the worker is Java's.
-                if error.status != HTTPStatus.NOT_FOUND:
-                    raise
-        return owners
+        return await connector_owners(await self.call("list connectors", "GET", "connectors"), self._read_owner)
+
+    async def _read_owner(self, *path: str) -> Any:
+        try:
+            return await self.call("read a connector's owner", "GET", *path)
+        except ConnectFailed as error:
+            if error.status != HTTPStatus.NOT_FOUND:
+                raise
+            return {}
 
     async def plugins(self) -> Entity:
         found = await self.call("list connector plugins", "GET", "connector-plugins")
