@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import argparse
+import sys
 
 from odradek.cli.common.cluster_command import add_change_arguments
 from odradek.cli.common.confirmation import confirm
 from odradek.cli.connect.client import ConnectClient, add_connectors_argument, add_worker_arguments, source_details
 from odradek.cli.connect.each import each
+from odradek.health.sql_connectors import sql_deletion_warning
 from odradek.web.clients.connect import kept_slot_warning
 
 
@@ -18,6 +20,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
+    worker = ConnectClient(options)
+    for name in options.connectors:
+        if warning := sql_deletion_warning(name, source_details(worker, name, "config")):
+            print(f"warning: {warning}", file=sys.stderr)
     if not options.dry_run:
         confirm(options, f"delete {', '.join(options.connectors)}?")
 
@@ -30,4 +36,4 @@ def run(options: argparse.Namespace) -> int:
             notes.append(f"warning: {warning}")
         return f"would delete {name}" if options.dry_run else f"deleted {name}"
 
-    return each(options, act, notes)
+    return each(options, act, notes, worker)

@@ -10,9 +10,11 @@ from odradek.cli.output.report import Report
 from odradek.cli.problems import CommandFailed
 
 
-def each(options: argparse.Namespace, act: Callable[[ConnectClient, str], str], notes: Sequence[str] = ()) -> int:
+def each(
+    options: argparse.Namespace, act: Callable[[ConnectClient, str], str], notes: Sequence[str] = (), client: ConnectClient | None = None
+) -> int:
     """Call `act` for every connector, continuing after failures. `act` returns the line to print, and may add to `notes`."""
-    client, report = ConnectClient(options), Report()
+    client, report = client or ConnectClient(options), Report()
     for name in options.connectors:
         try:
             report.lines.append(act(client, name))

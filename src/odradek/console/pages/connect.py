@@ -31,6 +31,7 @@ from odradek.console.http.page import Change, Page, Routes, command_line, option
 from odradek.console.records.config_topics import reject_config_topics
 from odradek.console.redaction import hiding, redacted_value
 from odradek.console.view.formats import as_text, counted
+from odradek.health.sql_connectors import sql_deletion_warning, sql_noun
 from odradek.sql.language.syntax.sql_names import sql_name
 from odradek.web.clients.connect import kept_slot_warning
 
@@ -280,12 +281,13 @@ def delete(page: Page) -> Change:
     async def plan() -> Effect:
         nonlocal warning
         config = await _worker(page).call("GET", "connectors", name, "config")
-        await _reject_part_of_sql(page, name)
+        await _reject_part_of_sql(page, name, sql_noun(name, config))
         with suppress(Failure):
             warning = kept_slot_warning(name, await _worker(page).call("GET", "connectors", name, "slot"))
+        warnings = [f"Warning: {text}" for text in (sql_deletion_warning(name, config), warning) if text]
         return Effect(
             title=f"This stops the tasks of {name}, and deletes its configuration",
-            lines=["Its topics and offsets stay.", *([f"Warning: {warning}"] if warning else ())],
+            lines=["Its topics and offsets stay.", *warnings],
             verb="Delete connector",
             basis=config,
             confirm=name,
@@ -299,21 +301,20 @@ def delete(page: Page) -> Change:
     return Change(command=command, audit=("DELETE", "CONNECTOR", name), plan=plan, run=run, next_url=page.url("connect"))
 
 
-async def _reject_part_of_sql(page: Page, name: str) -> None:
-    """Raises Failure for the connector of a SQL sink or source, and if the SQL server cannot say whether it is one."""
-    if page.cluster.sql is None:
+async def _reject_part_of_sql(page: Page, name: str, noun: str | None) -> None:
+    """Raises Failure if the SQL server has the connector's sink or source, and if it does not respond."""
+    if noun is None or page.cluster.sql is None:
         return
     server = page.access.service("The SQL server", page.cluster.sql)
-    for noun in (noun for noun in ("sink", "source") if f"-{noun}-" in name):
-        body = {"ksql": f"SHOW {noun.upper()}S;"}
-        # ksqlDB lacks the statement.
-        found = await server.call("POST", "ksql", body=body, headers=OWN_CLIENT_HEADERS, accepted=(400,), is_quick=True)
-        for entry in found[0][f"{noun}s"] if isinstance(found, list) else ():
-            if entry["connector"] == name:
-                statement = f"DROP {noun.upper()} {sql_name(entry['name'])};"
-                detail = f"Nothing was deleted, because the {noun} would be incomplete. To delete both, run {statement}"
-                command = command_line("sql", "--server", server.url, "-e", statement)
-                raise Failure(f"This connector belongs to the {noun} {sql_label(entry['name'])}", detail, status=409, command=command)
+    body = {"ksql": f"SHOW {noun.upper()}S;"}
+    # ksqlDB lacks the statement.
+    found = await server.call("POST", "ksql", body=body, headers=OWN_CLIENT_HEADERS, accepted=(400,), is_quick=True)
+    for entry in found[0][f"{noun}s"] if isinstance(found, list) else ():
+        if entry["connector"] == name:
+            statement = f"DROP {noun.upper()} {sql_name(entry['name'])};"
+            detail = f"Nothing was deleted, because the {noun} would be incomplete. To delete both, run {statement}"
+            command = command_line("sql", "--server", server.url, "-e", statement)
+            raise Failure(f"This connector belongs to the {noun} {sql_label(entry['name'])}", detail, status=409, command=command)
 
 
 @routes.action("/connector/dlq")
