@@ -144,7 +144,7 @@ def hostile_records_are_inert_and_survive_export_and_resend(page, bootstrap):
         click(page, "Import")
         page.get_by_text(f"Line {line} of a.csv is not UTF-8 text").wait_for()
     page.get_by_label("File").set_input_files({"name": "all.jsonl", "mimeType": "text/plain", "buffer": exported})
-    fill(page, {"Format": "records"})
+    fill(page, {"Format": "records", "Partitions of exported records": "key"})
     click(page, "Import")
     done(page, "Imported 6 records")
     with Consumer(bootstrap, {"auto.offset.reset": "earliest"}) as consumer:

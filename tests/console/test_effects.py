@@ -1,19 +1,17 @@
 """A change shows its effect first, applies to what was shown, and runs once."""
 
-import asyncio
 import re
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from odradek.changes.copy_config import CopiedView, copy_config
 from odradek.cli.main import main
 from odradek.client import AcknowledgeType, NewTopic
 from odradek.client.blocking import Admin, ShareConsumer
-from odradek.console.errors import Failure
-from odradek.console.http.fields import Fields
-from odradek.console.pages import connect
+from odradek.client.producer.core.partitioner import partition_of_key
+from odradek.health.sql_connectors import sql_noun
 from odradek.testing import Kafka
 from tests.connect.worker_server import WorkerServer
 from tests.console.core_pages import write
@@ -85,6 +83,9 @@ def test_compacted_topic_asks_before_retention_applies_and_explains_truncation(k
 
     assert "no longer kept" in session.post("topic/prices/configure", {"setting": "cleanup.policy", "value": "delete"}).text
     assert "compacted topic cannot be truncated" in session.post("topic/prices/truncate").text
+    write(kafka.bootstrap, "plain", [])
+    for tab in ("records", "partitions", "consumers", "validation", "configuration"):
+        assert ['data-open="truncate"' in session.client.get(f"topic/{topic}/{tab}").text for topic in ("prices", "plain")] == [False, True]
 
 
 def test_truncation_keeps_the_records_that_arrive_after_its_effect(kafka, session):
@@ -136,14 +137,34 @@ def test_second_editor_of_a_connector_is_told(kafka, session, tmp_path):
     session.agree("connector/delete?name=out").raise_for_status()
 
 
-def test_connector_of_a_sql_sink_is_not_deleted():
-    page = Mock(query=Fields([("name", "copy-sink-7")]))
-    service = page.access.service.return_value
-    service.url = "http://sql"
-    service.call = AsyncMock(side_effect=[{}, [{"sinks": [{"name": "COPY", "connector": "copy-sink-7"}]}]])
+def test_connector_of_sql_is_recognized_by_its_name_and_configuration():
+    sink = copy_config("0a1b2c3d", CopiedView("total", "TOTAL"))
 
-    with pytest.raises(Failure, match=r"(?i)DROP SINK .?copy"):
-        asyncio.run(connect.delete(page).plan())
+    assert sql_noun("team-copy-sink-0a1b2c3d", sink) == "sink"
+    assert sql_noun("shop-source-0a1b2c3d", {"topic.prefix": "shop"}) == "source"
+    assert sql_noun("kitchen-sink-0a1b2c3d", {}) is None
+    assert sql_noun("shop-source-0a1b2c3d", {"topic.prefix": "other"}) is None
+
+
+@pytest.mark.parametrize("extension", ["jsonl", "csv"])
+def test_import_keeps_the_partitions_and_asks_if_keys_belong_elsewhere(kafka, session, extension):
+    def keys_by_partition(topic):
+        return sorted((record["partition"], record["key"]) for record in exported(session, topic))
+
+    source, same, narrow, keyed = (f"{name}-{extension}" for name in ("source", "same", "narrow", "keyed"))
+    write(kafka.bootstrap, source, "abcdef", partitions=3)
+    for topic, partition_count in ((same, 3), (narrow, 2), (keyed, 3)):
+        write(kafka.bootstrap, topic, [], partitions=partition_count)
+    fields = {"file": session.client.get(f"topic/{source}/export?format={extension}").text, "file.name": f"a.{extension}"}
+
+    session.agree(f"topic/{same}/import", fields).raise_for_status()
+    message = session.post(f"topic/{narrow}/import", fields).json()["message"]
+    session.post(f"topic/{keyed}/import", fields | {"partitions": "key"}).raise_for_status()
+
+    assert keys_by_partition(same) == keys_by_partition(source)
+    assert "the keys chose the partitions" in message
+    for topic, partition_count in ((narrow, 2), (keyed, 3)):
+        assert keys_by_partition(topic) == sorted((partition_of_key(f"k{n}".encode(), partition_count), f"k{n}") for n in range(6))
 
 
 def test_group_of_resolved_dead_letters_has_no_lag_and_is_protected(kafka, session, capsys):

@@ -51,11 +51,11 @@ def test_json_stays_json_wherever_it_is_cut(padding):
 
 
 def test_columns_keep_the_digits_of_numbers():
-    record = ConsumerRecord("t", 0, 0, 0, None, b'{"a": 1.10, "b": [12345678901234567890.123456789]}', ())
+    record = ConsumerRecord("t", 0, 0, 0, None, b'{"a": 1.10, "b": [12345678901234567890.123456789], "c": [NaN, 1e-7]}', ())
 
     fields = Decoder(None, "auto", has_fields=True).row(record).fields
 
-    assert [field.text for field in fields.values()] == ["1.10", "[12345678901234567890.123456789]"]
+    assert [field.text for field in fields.values()] == ["1.10", "[12345678901234567890.123456789]", "[NaN,1e-7]"]
 
 
 @given(
@@ -86,12 +86,12 @@ HEADERS = st.lists(st.builds(Header, st.sampled_from(["a", "=b", ""]), DATA), ma
 @pytest.mark.parametrize("extension", ["csv", "jsonl"])
 @given(st.lists(st.tuples(DATA, DATA, HEADERS, st.integers(0, 2**42) | st.just(2**62)), min_size=1, max_size=3))
 def test_export_imports_as_it_was(extension, originals):
-    records = [ConsumerRecord("t", 0, 0, time_ms, key, value, tuple(headers)) for key, value, headers, time_ms in originals]
+    records = [ConsumerRecord("t", 2, 0, time_ms, key, value, tuple(headers)) for key, value, headers, time_ms in originals]
     text = (CSV_HEADER + csv_lines(records) if extension == "csv" else json_lines(records)).decode()
 
     imported = parse_records(text, detected_format(text, f"t.{extension}"), "")
 
-    assert [tuple(record) for record in imported] == originals
+    assert [tuple(record) for record in imported] == [(*original, 2) for original in originals]
 
 
 def test_objects_with_a_value_field_are_not_taken_for_an_export():

@@ -14,13 +14,23 @@ from starlette.responses import Response
 
 from odradek.base.errors import OdradekError
 from odradek.client import BufferFull, ClientError, ConsumerRecord, Delivery, Header, RecordMetadata
+from odradek.client.producer.core.partitioner import partition_of_key
 from odradek.config.redaction import HIDDEN
 from odradek.console.errors import Failure
+from odradek.console.http.effects import Effect
 from odradek.console.http.page import Change, Page, Routes, option
 from odradek.console.pages.records import registry_option, selected_record
 from odradek.console.pages.topics import described_topic
 from odradek.console.records.encoding import encoder_of, registered_parts
-from odradek.console.records.files import AUTOMATIC, IMPORT_FORMATS, NewRecord, detected_format, is_csv_export, parse_records
+from odradek.console.records.files import (
+    AUTOMATIC,
+    IMPORT_FORMATS,
+    IMPORT_PARTITIONS,
+    NewRecord,
+    detected_format,
+    is_csv_export,
+    parse_records,
+)
 from odradek.console.records.reading import TopicReader
 from odradek.console.redaction import is_redacted
 from odradek.console.view.formats import counted
@@ -118,8 +128,8 @@ def produce(page: Page) -> Change:
 
     async def run() -> str:
         await _check_target(page, partition)
-        records = await asyncio.to_thread(_encoded, page, [NewRecord(key, value, headers)], key_encoding, encoding, "")
-        (written,) = await _send(page, topic, records, partition)
+        records = await asyncio.to_thread(_encoded, page, [NewRecord(key, value, headers, partition=partition)], key_encoding, encoding, "")
+        (written,) = await _send(page, topic, records)
         return f"Wrote offset {written.offset} of partition {written.partition}."
 
     words = [*option("--partition", partition), *_encoding_options(page, key_encoding, encoding)]
@@ -162,6 +172,8 @@ def import_file(page: Page) -> Change:
     key_encoding, encoding = ("schema" if form.flag(name) else "text" for name in ("key_schema", "schema"))
     key_field = form.text("key_field")
     infers_types, notes = file_format == "csv" and form.text("cells") == "typed", list[str]()
+    keeps_partitions = file_format == "records" and form.choice("partitions", IMPORT_PARTITIONS) == "exported"
+    prepared: list[NewRecord] = []
 
     def prepare() -> list[NewRecord]:
         if key_field and file_format == "records":
@@ -173,17 +185,46 @@ def import_file(page: Page) -> Change:
             raise Failure(f"The file has more than {IMPORT_RECORDS_MAX:,} records", "Import it with the command line.", status=413)
         return _encoded(page, records, key_encoding, encoding, file_format)
 
+    async def plan() -> Effect | None:
+        partition_count = len((await described_topic(page)).partitions)
+        prepared[:] = await asyncio.to_thread(prepare)
+        exported = {record.partition for record in prepared} - {None}
+        has_partitions = exported.issubset(range(partition_count))
+        if keeps_partitions and has_partitions:
+            return await asyncio.to_thread(_misplaced_keys, prepared, topic, partition_count)
+        if keeps_partitions:
+            notes.append("The topic lacks some of the exported partitions, so the keys chose the partitions")
+        prepared[:] = [record._replace(partition=None) for record in prepared]
+        return None
+
     async def run() -> str:
-        await _check_target(page, None)
-        written = await _send(page, topic, await asyncio.to_thread(prepare), None)
+        written = await _send(page, topic, prepared)
         return f"Imported {counted(len(written), 'record')} into {topic}." + "".join(f" {note}." for note in notes[:5])
 
     words = [*option("--key-from", key_field), *["--infer-types"] * infers_types, *_encoding_options(page, key_encoding, encoding)]
     command = page.command("produce", topic, form.text("file.name", "FILE"), "--format", file_format, *words)
-    if file_format == AUTOMATIC or (file_format == "records" and is_csv_export(form.exact("file"))):
-        # A draft has no file to detect the format from, and no command reads the console's CSV.
+    if file_format == AUTOMATIC or keeps_partitions or (file_format == "records" and is_csv_export(form.exact("file"))):
+        # A draft has no file to detect the format from, and no command keeps the partitions or reads the console's CSV.
         command = ""
-    return Change(command=command, audit=("WRITE", "TOPIC", topic), run=run, next_url=page.url("topic", topic, "records"))
+    return Change(command=command, audit=("WRITE", "TOPIC", topic), plan=plan, run=run, next_url=page.url("topic", topic, "records"))
+
+
+def _misplaced_keys(records: Sequence[NewRecord], topic: str, partition_count: int) -> Effect | None:
+    """The export can be from a topic with fewer partitions or with another partitioner. Only the user knows which."""
+    count = sum(
+        record.key is not None and record.partition not in (None, partition_of_key(record.key, partition_count)) for record in records
+    )
+    if not count:
+        return None
+    return Effect(
+        title=f"This writes {counted(count, 'record')} to another partition of {topic} than Kafka's default partitioner chooses",
+        lines=[
+            "That is right if the topic's producers use the partitioner and the partition count of the exported topic.",
+            "Otherwise a key would be in two partitions, which breaks its order and compaction. Choose the partitions By the key instead.",
+        ],
+        verb="Keep the partitions",
+        basis=(partition_count, count),
+    )
 
 
 async def _check_target(page: Page, partition: int | None) -> None:
@@ -225,7 +266,7 @@ def _encoded(page: Page, records: list[NewRecord], keys: str, values: str, file_
     return encoded
 
 
-async def _send(page: Page, topic: str, records: Sequence[NewRecord], partition: int | None) -> list[RecordMetadata]:
+async def _send(page: Page, topic: str, records: Sequence[NewRecord]) -> list[RecordMetadata]:
     """Raises an error, which has the number of acknowledged records, unless all are acknowledged."""
     if any(is_redacted(one.key, one.value) for one in records):
         detail = f"It would store {HIDDEN} in place of a secret. Enter the secret, or copy the record with the command line."
@@ -235,7 +276,7 @@ async def _send(page: Page, topic: str, records: Sequence[NewRecord], partition:
     async with page.access.producer(UPLOAD_BYTES_MAX) as producer:
         try:
             while len(deliveries) < len(records):
-                key, value, headers, time_ms = records[len(deliveries)]
+                key, value, headers, time_ms, partition = records[len(deliveries)]
                 try:
                     deliveries.append(producer.send(topic, value, key=key, partition=partition, headers=headers, timestamp_ms=time_ms))
                 except BufferFull:

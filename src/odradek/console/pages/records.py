@@ -22,11 +22,11 @@ from odradek.console.errors import Failure
 from odradek.console.http.fields import INT64_MAX
 from odradek.console.http.page import Page, Routes, option
 from odradek.console.http.streaming import Event
-from odradek.console.pages.topics import described_topic, offsets_at
+from odradek.console.pages.topics import described_topic, offsets_at, render_topic_page
 from odradek.console.pages.transfers import offer_download
 from odradek.console.records.encoding import registered_parts
 from odradek.console.records.field_columns import field_columns
-from odradek.console.records.files import CSV_HEADER, IMPORT_FORMATS, csv_lines, json_lines
+from odradek.console.records.files import CSV_HEADER, IMPORT_FORMATS, IMPORT_PARTITIONS, csv_lines, json_lines
 from odradek.console.records.reading import TopicReader
 from odradek.console.records.scan import Scan
 from odradek.console.records.search import MODES, STARTS, VIEWS, Search, cursor_text, parse_search
@@ -46,14 +46,16 @@ EXPORT_CHUNK_BYTES: Final = 1 << 20
 async def records(page: Page) -> Response:
     topic, search = await described_topic(page), parse_search(page.query)
     query = dict(page.request.query_params)
-    return page.render(
+    return await render_topic_page(
+        page,
         "records/list.html",
-        topic=topic,
+        topic,
         search=search,
         starts=STARTS,
         modes=MODES,
         views=VIEWS,
         import_formats=IMPORT_FORMATS,
+        import_partitions=IMPORT_PARTITIONS,
         registered=await registered_parts(page.access.registry, topic.name),
         stream_url=page.url("topic", topic.name, "search", **query),
         export_url=lambda kind: page.url(

@@ -10,14 +10,13 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
 from odradek.client import NewTopic, TopicPartition
 from odradek.client.connection.core.cluster import TopicDescription
-from odradek.client.dead_letters.retention import visible_settings
 from odradek.config.topic.setting_units import in_words, without_unit
 from odradek.console.cluster.usage import protected_failure, usage_of
 from odradek.console.errors import Failure
 from odradek.console.http.effects import Effect, require_unchanged
 from odradek.console.http.fields import INT64_MAX
 from odradek.console.http.page import Change, Page, Routes, option
-from odradek.console.pages.topics import described_topic
+from odradek.console.pages.topics import compacted_policy, described_topic
 from odradek.console.view.formats import counted, sentence
 from odradek.health.group_names import group_label
 from odradek.health.sample import optional
@@ -164,8 +163,7 @@ async def _new_starts(page: Page, partitions: Sequence[TopicPartition], before: 
 
 
 async def _reject_compacted(page: Page, name: str) -> None:
-    policy = (await visible_settings(page.admin, name) or {}).get(POLICY)
-    if policy and "delete" not in policy:
+    if policy := await compacted_policy(page, name):
         detail = f"Its {POLICY} is {policy}. Delete a key with a tombstone, or change the policy to compact,delete first."
         raise Failure("A compacted topic cannot be truncated", detail, status=409)
 

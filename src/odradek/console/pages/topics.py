@@ -14,6 +14,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
 from odradek.client import AclOperation, BrokerError, TopicPartition
 from odradek.client.connection.core.cluster import NO_LEADER, TopicDescription
+from odradek.client.dead_letters.retention import visible_settings
 from odradek.config.topic.settings import KEY_SCHEMA_VALIDATION, VALUE_SCHEMA_VALIDATION
 from odradek.config.topic.table import TOPIC_SETTINGS
 from odradek.console.cluster.platform_topics import platform_topics
@@ -24,6 +25,7 @@ from odradek.console.view.charts import line_chart
 from odradek.health.sample import optional
 from odradek.protocol.tracing import REJECTIONS_RESOURCE
 from odradek.services.cluster_permissions import allows_on_cluster
+from odradek.services.core.usage import POLICY
 from odradek.toolkit.tracing.calls import TopicBrokers
 
 routes: Final = Routes()
@@ -107,6 +109,18 @@ async def described_topic(page: Page) -> TopicDescription:
     return topic
 
 
+async def compacted_policy(page: Page, topic_name: str) -> str | None:
+    """The topic's cleanup policy if it forbids truncation. None if it allows that, or if the user may not read it."""
+    settings = await optional(visible_settings(page.admin, topic_name)) or {}
+    policy = settings.get(POLICY)
+    return policy if policy and "delete" not in policy else None
+
+
+async def render_topic_page(page: Page, template: str, topic: TopicDescription, **values: Any) -> Response:
+    """Render a template that extends topics/topic.html."""
+    return page.render(template, topic=topic, can_truncate=await compacted_policy(page, topic.name) is None, **values)
+
+
 async def offsets_at(page: Page, partitions: Sequence[TopicPartition], timestamp_ms: int) -> Mapping[TopicPartition, int]:
     """The offsets for display, without those that cannot be read now."""
     found = await optional(page.admin.offsets_at(partitions, timestamp_ms, timeout_s=OFFSETS_TIMEOUT_S))
@@ -123,7 +137,9 @@ async def partitions(page: Page) -> Response:
     )
     rates = page.access.monitor.history.series(lambda one: one.rate_by_topic.get(topic.name, 0))
     throughput = line_chart({"Produced": rates})
-    return page.render("topics/partitions.html", topic=topic, partitions=shown, sample=sample, starts=starts, ends=ends, chart=throughput)
+    return await render_topic_page(
+        page, "topics/partitions.html", topic, partitions=shown, sample=sample, starts=starts, ends=ends, chart=throughput
+    )
 
 
 @routes.get("/topic/{topic}/consumers")
@@ -132,7 +148,7 @@ async def consumers(page: Page) -> Response:
     groups = [group for group in sample.groups.values() if topic.name in group.lag_by_topic]
     usage = await page.panel("the services", usage_of(page.access, is_complete=True))
     purposes = usage if isinstance(usage, Failure) else sorted({use.purpose for use in usage.of(topic.name)})
-    return page.render("topics/consumers.html", topic=topic, groups=page.sliced(groups), purposes=purposes)
+    return await render_topic_page(page, "topics/consumers.html", topic, groups=page.sliced(groups), purposes=purposes)
 
 
 @routes.get("/topic/{topic}/configuration")
@@ -143,7 +159,7 @@ async def configuration(page: Page) -> Response:
         (name, one, TOPIC_SETTINGS[name].doc if name in TOPIC_SETTINGS else "")
         for name, one in sorted(settings.items(), key=lambda item: (not item[1].is_own, item[0]))
     ]
-    return page.render("topics/configuration.html", topic=topic, settings=rows)
+    return await render_topic_page(page, "topics/configuration.html", topic, settings=rows)
 
 
 @routes.get("/topic/{topic}/validation")
@@ -158,9 +174,10 @@ async def validation(page: Page) -> Response:
     ids = {one for partition in topic.partitions.values() for one in partition.replica_ids} if is_enabled else set()
     found = await optional(brokers.request(REJECTIONS_RESOURCE, dict.fromkeys(ids, ""))) or {}
     reports = {broker_id: report for broker_id, entries in sorted(found.items()) for _, report in entries}
-    return page.render(
+    return await render_topic_page(
+        page,
         "topics/validation.html",
-        topic=topic,
+        topic,
         settings=values,
         is_enabled=is_enabled,
         reports=reports,

@@ -1,6 +1,6 @@
 """Exports and imports records as JSON Lines and CSV. JSON Lines is the format of `odradek consume -o json`.
 
-An import recognizes both exports, and restores their keys, values, headers and timestamps.
+An import recognizes both exports, and restores their keys, values, headers, timestamps and partitions.
 """
 
 from __future__ import annotations
@@ -32,6 +32,7 @@ IMPORT_FORMATS: Final = {
     "records": "Exported records",
     "csv": "CSV with a header row",
 }
+IMPORT_PARTITIONS: Final = {"exported": "As exported", "key": "By the key"}
 _EXPORTED_MEMBERS: Final = frozenset({"topic", "partition", "offset", "timestamp", "key", "headers", "value"})
 # The start of a cell that has binary data. A text with the same start is marked as text.
 _BASE64_START: Final = '{"base64":'
@@ -42,6 +43,7 @@ class NewRecord(NamedTuple):
     value: bytes | None
     headers: Sequence[Header] = ()
     timestamp_ms: int | None = None
+    partition: int | None = None
 
 
 def json_lines(records: Iterable[ConsumerRecord]) -> bytes:
@@ -90,14 +92,23 @@ def detected_format(text: str, file_name: str) -> str:
     return RECORDS if isinstance(first, dict) and first.keys() >= _EXPORTED_MEMBERS else JSON
 
 
+def _exported_json_records(data: bytes) -> Iterator[NewRecord]:
+    """Raises InvalidInput. The reader of printed records omits the partition, so each line is also read as plain JSON."""
+    records, lines = (records_in(io.BytesIO(data), "The file", file_format) for file_format in (RECORDS, JSON))
+    for record, line in zip(records, lines, strict=True):
+        partition = line.fields.get("partition")
+        yield NewRecord(record.key, record.value, record.headers, record.timestamp_ms, partition if type(partition) is int else None)
+
+
 def _exported_csv_records(text: str) -> Iterator[NewRecord]:
     """Raises InvalidInput."""
     csv.field_size_limit(max(csv.field_size_limit(), len(text)))
     rows = csv.reader(io.StringIO(text, newline=""), quoting=csv.QUOTE_NOTNULL, strict=True)
     try:
         next(rows)
-        for _, _, time, key, value, headers in filter(None, rows):
-            yield NewRecord(_cell_data(key), _cell_data(value), _cell_headers(headers), _cell_time_ms(time))
+        for partition, _, time, key, value, headers in filter(None, rows):
+            index = int(partition) if partition else None
+            yield NewRecord(_cell_data(key), _cell_data(value), _cell_headers(headers), _cell_time_ms(time), index)
     except (csv.Error, ValueError, TypeError, RecursionError) as error:
         raise InvalidInput(f"line {rows.line_num} is not an exported record: {error}", "for other rows, choose the format CSV") from error
 
@@ -136,13 +147,12 @@ def parse_records(
 ) -> Iterator[NewRecord]:
     """The records of an uploaded file, as `odradek produce` reads them. `key_field` is the path of the key. Raises Failure."""
     keeps_cells = has_schema or csv_options is None or not csv_options.infers_types
+    data = text.encode(errors="surrogatepass")
     try:
-        if file_format == RECORDS and is_csv_export(text):
-            yield from _exported_csv_records(text)
+        if file_format == RECORDS:
+            yield from _exported_csv_records(text) if is_csv_export(text) else _exported_json_records(data)
             return
-        for record in records_in(
-            io.BytesIO(text.encode(errors="surrogatepass")), "The file", file_format, csv=csv_options, on_note=on_note
-        ):
+        for record in records_in(io.BytesIO(data), "The file", file_format, csv=csv_options, on_note=on_note):
             value = compact_json(record.fields).encode() if record.is_row and keeps_cells else record.value
             yield NewRecord(field_of(record, key_field) if key_field else record.key, value, record.headers, record.timestamp_ms)
     except InvalidInput as error:
