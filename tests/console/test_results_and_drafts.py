@@ -172,7 +172,7 @@ class Webhook(BaseHTTPRequestHandler):
 
 
 @pytest.mark.slow
-def test_sink_is_listed_as_a_reader_and_in_the_plan_of_a_cascade(tmp_path):
+def test_sink_is_named_by_its_view_by_its_connector_and_by_a_cascade(tmp_path):
     with ExitStack() as stack:
         kafka, webhook = stack.enter_context(Kafka(NO_RETENTION)), stack.enter_context(ThreadingHTTPServer(("127.0.0.1", 0), Webhook))
         threading.Thread(target=webhook.serve_forever, daemon=True).start()
@@ -182,11 +182,19 @@ def test_sink_is_listed_as_a_reader_and_in_the_plan_of_a_cascade(tmp_path):
         sql = stack.enter_context(connect(server.url))
         sql.execute("CREATE MATERIALIZED VIEW total AS SELECT n, count(*) AS visits FROM visits GROUP BY n")
         sql.execute(f"CREATE SINK hook FROM total INTO 'http://127.0.0.1:{webhook.server_port}/'")
-        url = stack.enter_context(console(tmp_path, "-b", kafka.bootstrap, "--sql", server.url))
+        url = stack.enter_context(console(tmp_path, "-b", kafka.bootstrap, "--sql", server.url, "--connect", kafka.connect_url))
         session = Session(f"{url}/c/local/")
         stack.callback(session.client.close)
         query_id = sql.execute("SHOW VIEWS").entity["views"][0]["queryId"]
         assert "Read by: the sink hook" in text_of(session.client.get("sql/query", params={"id": query_id}).text)
+
+        connector = sql.execute("SHOW SINKS").entity["sinks"][0]["connector"]
+        assert "DROP SINK hook;" in session.post(f"connector/delete?name={connector}").text
+        assert "DROP SINK deletes both" in run_line(f"odradek connect delete {connector} --dry-run --url {kafka.connect_url}").err
+        url = stack.enter_context(console(tmp_path, "-b", kafka.bootstrap, "--connect", kafka.connect_url))
+        without_sql = Session(f"{url}/c/local/")
+        stack.callback(without_sql.client.close)
+        assert "DROP SINK deletes both" in without_sql.post(f"connector/delete?name={connector}").text
 
         script = "DROP MATERIALIZED VIEW total CASCADE"
         review = run(session, script)["footer"]
@@ -243,7 +251,7 @@ def test_export_imports_with_the_default_format(platform, session, extension):
 
 def test_schema_messages_report_what_changed(platform, session):
     def register(schema):
-        return session.post("schema/register", {"subject": "s", "schema": json.dumps(schema)}).json()["message"]
+        return session.post("schema/register", {"subject": "s ", "schema": json.dumps(schema)}).json()["message"]
 
     def change(level, version=""):
         return session.post("schema/compatibility?subject=s", {"level": level, "version": version})
@@ -320,6 +328,57 @@ def test_twenty_live_tabs_follow_a_topic(platform, page):
         expect(live.locator(ROWS)).to_have_count(1)
     assert "two  spaces" in tabs[-1].locator(ROWS).inner_text()
     assert page.goto("topics").ok
+
+
+@pytest.mark.slow
+def test_more_live_charts_than_connections_follow_their_query(platform, page):
+    write(platform.kafka.bootstrap, "charted", ['{"n": 1}'])
+    query = urlencode({"q": "SELECT 'all' AS name, count(*) AS n FROM charted", "show": "bar"})
+    tabs = [page.context.new_page() for _ in range(8)]
+    for live in tabs:
+        live.goto(f"sql?{query}")
+        click(live, "Run")
+        expect(live.locator(".bars b")).to_have_text("1")
+
+    write(platform.kafka.bootstrap, "charted", ['{"n": 2}'])
+
+    for live in tabs:
+        expect(live.locator(".bars b")).to_have_text("2")
+    assert page.goto("topics").ok
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("name", "label"), [("by_town", "by_town"), ('"By City"', '"By City"')])
+def test_view_is_opened_from_the_data_flow_and_dropped_as_it_is_spelled(platform, page, name, label):
+    with connect(platform.sql) as sql:
+        sql.execute(f"CREATE MATERIALIZED VIEW {name} AS SELECT count(*) AS n FROM amounts")
+    page.goto("flow?topic=amounts")
+
+    with page.expect_navigation():
+        page.locator("a.node.step", has_text=label).click()
+
+    expect(page.locator("h1")).to_have_text(label)
+    visit(page, f"Drop {label}")
+    click(page, "Run")
+    fill(page, {"confirm": label})
+    click(page, "Execute 1 statement")
+    done(page, "dropped")
+
+
+def test_dialog_keeps_its_text_until_it_is_closed(page):
+    page.goto("")
+    visit(page, "Topics")
+    click(page, "Create topic")
+    fill(page, {"Name": "unsent", "Cleanup policy": "compact", "Other settings": "sasl.password=hunter2"})
+
+    for navigate in (page.reload, lambda: (page.go_back(), page.go_forward())):
+        navigate()
+        expect(page.locator("dialog[open] [name=name]")).to_have_value("unsent")
+        expect(page.locator("dialog[open] [data-command]")).to_contain_text("cleanup.policy=compact")
+    assert "hunter2" not in page.evaluate("JSON.stringify([{...sessionStorage}, history.state])")
+    click(page, "Cancel")
+    page.reload(wait_until="networkidle")
+    expect(page.locator("dialog[open]")).to_have_count(0)
 
 
 def test_live_stream_leaves_its_connection_and_ends_on_request(platform, session):

@@ -23,7 +23,7 @@ from odradek.console.errors import Failure
 from odradek.console.http.effects import fingerprint
 from odradek.console.http.page import Change, Page, Routes, command_line
 from odradek.console.http.streaming import Event
-from odradek.console.pages.sql_catalog import dependencies, read_catalog, read_sources, type_name
+from odradek.console.pages.sql_catalog import dependencies, read_catalog, read_plain_views, read_sources, type_name
 from odradek.console.pages.sql_charts import DISPLAYS, chart_events
 from odradek.console.pages.sql_reviews import has_cascade, names_to_confirm, plan_drops
 from odradek.console.pages.sql_secrets import check_sources, connector_secrets
@@ -71,9 +71,12 @@ async def editor(page: Page) -> Response:
     # The clients' queries come first, starting with the oldest. Persistent queries have no age.
     queries = sorted(listed["queries"], key=lambda query: -query.get("ageSeconds", -1))
     catalog = await read_catalog(sql_server(page))
+    plain_views = await page.panel("the list of views", read_plain_views(sql_server(page)))
     # A link that has a script but no dialect means the server's default.
     dialect = "standard" if "standard" in catalog.dialects and not page.query.text("q") else catalog.default_dialect
-    return page.render("sql/editor.html", catalog=catalog, dialect=dialect, displays=DISPLAYS, queries=queries, hide=redacted_text)
+    return page.render(
+        "sql/editor.html", catalog=catalog, plain_views=plain_views, dialect=dialect, displays=DISPLAYS, queries=queries, hide=redacted_text
+    )
 
 
 @routes.action("/sql/cancel")

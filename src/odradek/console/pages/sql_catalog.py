@@ -77,6 +77,12 @@ async def read_catalog(server: Service) -> Catalog:
     return Catalog(sources, _DIALECT_NAMES | {default: f"{_DIALECT_NAMES[default]}, the server's default"}, default, topics)
 
 
+async def read_plain_views(server: Service) -> list[str]:
+    """The names of the views that are not materialized. ksqlDB lacks the statement. Raises Failure."""
+    found = await server.call("POST", "ksql", body={"ksql": "SHOW VIEWS;"}, headers=OWN_CLIENT_HEADERS, accepted=(400,), is_quick=True)
+    return list(found[0].get("plainViews", ())) if isinstance(found, list) else []
+
+
 async def read_sources(server: Service) -> list[Source]:
     """Raises Failure."""
     body = {"ksql": "DESCRIBE STREAMS; DESCRIBE TABLES;"}

@@ -110,9 +110,14 @@ function post(url, pairs, headers = {}, signal = undefined, keepalive = false) {
 // The latest request of each form, and its id. The server runs an id once, so the same request keeps its id until the server rejects it.
 const submissions = new WeakMap();
 
+function setSubmission(form, submission) {
+  submissions.set(form, submission);
+  form.dispatchEvent(new Event("submission"));
+}
+
 function submissionId(form, url, pairs) {
   const request = JSON.stringify([url, pairs]);
-  if (submissions.get(form)?.request !== request) submissions.set(form, { request, id: crypto.getRandomValues(new Uint32Array(4)).join("-") });
+  if (submissions.get(form)?.request !== request) setSubmission(form, { request, id: crypto.getRandomValues(new Uint32Array(4)).join("-") });
   return submissions.get(form).id;
 }
 
@@ -131,7 +136,7 @@ async function submit(form, submitter) {
     const response = await post(url, pairs, { "x-submission": submissionId(form, url, pairs) });
     if (response.headers.get("content-type") !== "application/json") {
       // These can come from a proxy, while the console is still making the change.
-      if (![502, 504].includes(response.status)) submissions.delete(form);
+      if (![502, 504].includes(response.status)) setSubmission(form, undefined);
       const result = resultArea();
       const preview = result.querySelector("[data-preview]");
       await showResponse(result, response);
@@ -142,7 +147,9 @@ async function submit(form, submitter) {
       return;
     }
     const done = await response.json();
-    form.dispatchEvent(new Event("done"));
+    // What the user has typed since the request is not part of the change, so its draft stays.
+    if (inputOf(form) === source.input) form.dispatchEvent(new Event("done"));
+    else setSubmission(form, undefined);
     if (done.message) sessionStorage.done = JSON.stringify(done);
     isLeaving = true;
     if (done.location) location.assign(done.location);
@@ -175,22 +182,27 @@ function updateForm(form) {
   drafts.set(form, timer);
 }
 
-function openDialog(button) {
-  const dialog = document.getElementById(button.dataset.open);
+// The values with which each dialog's form was opened.
+const openedValues = new WeakMap();
+
+function openDialog(dialog, values, restore = undefined) {
   const form = dialog.querySelector("form");
   // `reset` does not restore hidden fields, whose value is their default.
   for (const input of all("input[type=hidden]", dialog)) input.value = input.dataset.initial ??= input.value;
   form?.reset();
   form?.querySelector(".result").replaceChildren();
-  for (const [name, value] of Object.entries(JSON.parse(button.dataset.values ?? "{}"))) {
+  for (const [name, value] of Object.entries(values)) {
     const input = form.elements.namedItem(name);
     if (input) input.value = value;
     for (const text of all(`[data-shows="${name}"]`, form)) text.textContent = value;
   }
   dialog.showModal();
   dialog.querySelector("input:not([type=hidden], [readonly]), select, textarea")?.focus();
-  if (form) updateForm(form);
-  form?.querySelector("[data-reviews]")?.click();
+  if (!form) return;
+  openedValues.set(form, values);
+  restore?.(form);
+  updateForm(form);
+  form.querySelector("[data-reviews]")?.click();
 }
 
 function showDone() {
@@ -349,7 +361,7 @@ document.addEventListener("click", (event) => {
   const on = (selector) => event.target.closest(selector);
   for (const menu of all(".dropdown[open]")) if (!menu.contains(event.target) || on(".menu")) menu.open = false;
   if (event.ctrlKey || event.metaKey || event.shiftKey) return;
-  if (on("[data-open]")) openDialog(on("[data-open]"));
+  if (on("[data-open]")) openDialog(document.getElementById(on("[data-open]").dataset.open), JSON.parse(on("[data-open]").dataset.values ?? "{}"));
   else if (on("[data-close]")) on("dialog") ? on("dialog").close() : on("#toast").replaceChildren();
   else if (on("[data-copy]")) copy(on("[data-copy]"));
   else if (on("[data-theme-toggle]")) toggleTheme();

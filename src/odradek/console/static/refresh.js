@@ -17,7 +17,7 @@ function identity(element) {
   if (element.matches("tr")) return element.querySelector("a")?.getAttribute("href") ?? element.cells[0]?.textContent;
   if (element.matches("foreignObject")) return element.querySelector("a")?.getAttribute("href");
   if (element.matches("section")) return element.ariaLabel ?? element.querySelector("[role=region]")?.ariaLabel;
-  return element.getAttribute("href") ?? element.getAttribute("action") ?? element.dataset.values;
+  return element.getAttribute("href") ?? element.getAttribute("action") ?? element.dataset.values ?? element.dataset.name;
 }
 
 const keyOf = (element) => JSON.stringify([element.nodeName, element.id, element.classList[0], identity(element)]);
@@ -101,7 +101,9 @@ function showFreshness() {
   const ageMs = Date.now() - freshness.time;
   const isRefreshed = regionsOf(document).length > 0;
   const isOutdated = isRefreshed && Boolean(freshness.problem || ageMs > intervalMs() + REFRESH_LATE_MS);
-  const isOld = !isRefreshed && ageMs > UNREFRESHED_MS && Boolean(document.querySelector("main > .card table:not([data-stream] *)"));
+  // A running stream is current, and a page that is only a form shows no state.
+  const isTimeless = document.querySelector("[data-running]:not([hidden]), main > form[method=post], .sign-in");
+  const isOld = !isRefreshed && ageMs > UNREFRESHED_MS && !isTimeless;
   const time = `${new Date(freshness.time).toISOString().slice(11, 19)} UTC`;
   const reason = freshness.problem || "It is being updated.";
   const text = isOutdated ? `This page is outdated: it shows the state at ${time}. ${reason}` : `This page shows the state at ${time}.`;
