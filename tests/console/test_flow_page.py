@@ -112,6 +112,16 @@ def test_overview_reports_drops_and_a_failed_task_and_names_the_query(pipeline, 
         assert "_confluent-ksql" not in page.inner_text("main")
 
 
+@pytest.mark.slow
+def test_pages_and_their_tables_fit_1280_pixels(page):
+    page.set_viewport_size({"width": 1_280, "height": 800})
+    script = "[...document.querySelectorAll('html, .scroll')].filter(area => area.scrollWidth > area.clientWidth).length"
+
+    assert [path for path in ("", "flow", *OTHER_PAGES) if page.goto(path) and page.evaluate(script)] == []
+    page.goto("sql")
+    assert page.get_by_role("button", name="Run").bounding_box()["y"] == page.get_by_label("Time zone").bounding_box()["y"]
+
+
 @pytest.mark.parametrize("path", OTHER_PAGES)
 @pytest.mark.slow
 def test_page_has_no_accessibility_violation(page, path):

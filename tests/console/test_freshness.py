@@ -19,6 +19,7 @@ from odradek.testing import Kafka
 from tests.console.core_pages import ROWS, write
 from tests.console.harness import chromium, click, console, done, fill, tab
 from tests.support.shared_broker import NO_RETENTION
+from tests.support.silent_server import silent_server
 
 
 @contextmanager
@@ -112,6 +113,28 @@ def test_hanging_list_delays_only_its_own_panel(platform):
     text = httpx.get(f"{platform.url}sources", timeout=60, trust_env=False).raise_for_status().text
 
     assert "Waiting for the list of sinks" in text
+
+
+@pytest.mark.slow
+def test_every_page_responds_while_the_sql_server_and_the_registry_hang(platform, tmp_path):
+    write(platform.kafka.bootstrap, "waited", ["a"])
+    paths = "", "flow", "sql", "sources", "schemas", "topic/waited/records", "topic/waited/consumers", "topic/waited/produce"
+    with silent_server() as port, ThreadPoolExecutor(len(paths)) as threads:
+        services = [f"--{name}=http://127.0.0.1:{port}" for name in ("sql", "registry")]
+        with console(tmp_path, "-b", platform.kafka.bootstrap, *services) as url:
+            # Without a timeout in the console, these requests would never end.
+            responses = threads.map(lambda path: httpx.get(f"{url}/c/local/{path}", timeout=25, trust_env=False), paths)
+
+            assert {response.status_code for response in responses} == {200, 503}
+
+
+def test_connector_that_makes_no_progress_has_one_state_on_every_page(platform, page):
+    platform.tasks["stuck"] = {"state": "RUNNING", "trace": "the task makes no progress"}
+
+    for path in ("connect", "flow"):
+        page.goto(path)
+        expect(page.get_by_role("row", name="stuck").locator(".badge.dot")).to_have_text("Retrying")
+    del platform.tasks["stuck"]
 
 
 def test_click_after_a_lost_response_writes_no_second_record(platform, page):

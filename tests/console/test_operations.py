@@ -29,8 +29,10 @@ def test_broker_is_drained_and_its_outage_is_reported(tmp_path):
             expect(page.locator("main")).to_contain_text("Drain broker 3 has finished")
             expect(page.get_by_role("row", name="Broker 3").locator("td").nth(3)).to_have_text("0")
 
-            cluster.nodes[1].stop()
             page.goto("")
+            # A focused table must not stop the refresh.
+            page.get_by_role("region", name="Status").locator("td").first.click()
+            cluster.nodes[1].stop()
             expect(page.get_by_role("region", name="Problems")).to_contain_text("Broker 1 is down")
             expect(page.get_by_role("region", name="Problems")).to_contain_text("under-replicated")
             for command in page.locator("main .command code").all_text_contents():
