@@ -32,7 +32,7 @@ async def check_queues(readings: Readings, line: Line) -> None:
     _, cluster = await readings.metadata()
     groups = await admin.list_groups() if readings.sample is None else [group.listing for group in readings.sample.groups.values()]
     share_ids = [group.group_id for group in groups if group.type == SHARE]
-    dlqs = [topic for name, topic in sorted(cluster.topics.items()) if is_share_dlq(name)]
+    dlqs = [cluster.topics[name] for name in sorted(filter(is_share_dlq, cluster.topics))]
     if not share_ids and not dlqs:
         line.set(Level.ABSENT, "none")
         return

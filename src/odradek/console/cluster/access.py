@@ -26,6 +26,7 @@ from odradek.console.cluster.services import Service
 from odradek.console.cluster.shown_plans import ShownPlans
 from odradek.console.cluster.status import service_locators
 from odradek.console.dead_letters.finder import QueueFinder
+from odradek.console.flow.steps import GroupSteps
 from odradek.console.flow.watcher import Watcher
 from odradek.console.http.streaming import Download, Mailbox
 from odradek.console.settings import ClusterSettings
@@ -68,6 +69,7 @@ class Access:
         self.counters: dict[str, Counters] = {}
         # By the title and URL of the service.
         self.watchers: dict[tuple[str, str], Watcher] = {}
+        self.group_steps = GroupSteps()
         self.dead_letters = QueueFinder()
         self.plans = ShownPlans()
         self.drafts = Drafts()

@@ -44,7 +44,7 @@ async def read_flow(access: Access, sample: Sample, first_wait_s: float | None =
     if not sample.are_groups_known:
         failures.append(Failure("The groups could not be read", "Lag, groups and some applications are missing."))
     reported = (step for one in access.watchers.values() for step in one.steps)
-    steps = combined_steps(reported, sample.groups, access.monitor.history.group_rates(sample))
+    steps = combined_steps(reported, sample.groups, access.monitor.history.group_rates(sample), access.group_steps)
     if any(step.kind is Kind.GROUP for step in steps):
         queues = await access.dead_letters.queues(access.admin, sample)
         steps = [with_dead_letters(step, queues) for step in steps]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import Final
+from typing import Final, final
 
 from odradek.client.admin.core.group_description import SHARE
 from odradek.console.dead_letters.finder import GroupQueue
@@ -17,23 +17,41 @@ from odradek.health.sample import GroupSample
 _ADD_INSTANCES: Final = "Run each instance with --listen PORT, and pass --streams URL to odradek up or odradek console."
 _INPUTS_ONLY: Final = "Its output topics and dropped records are unknown."
 _URGENCY: Final = ("bad", "warn", "")
+_KINDS: Final = tuple(Kind)
 
 
-def combined_steps(reported: Iterable[Step], groups: Mapping[str, GroupSample], rates: Mapping[str, float]) -> list[Step]:
+@final
+class GroupSteps:
+    """The step of each group that reads a topic. Many pages share one sample, so its steps are built once."""
+
+    def __init__(self) -> None:
+        self._groups: Mapping[str, GroupSample] = {}
+        self._rates: Mapping[str, float] = {}
+        self._steps: dict[str, Step] = {}
+
+    def of(self, groups: Mapping[str, GroupSample], rates: Mapping[str, float]) -> Mapping[str, Step]:
+        if groups is not self._groups or rates != self._rates:
+            self._steps = {name: _with_group(_from_group(name, group), group, rates) for name, group in groups.items() if group.topics}
+            self._groups, self._rates = groups, rates
+        return self._steps
+
+
+def combined_steps(
+    reported: Iterable[Step], groups: Mapping[str, GroupSample], rates: Mapping[str, float], group_steps: GroupSteps | None = None
+) -> list[Step]:
     """One step for each connector, application, query, mirror and remaining group, those with problems first. `rates` are by group."""
     shares: dict[str, list[Step]] = {}
     for one in reported:
         shares.setdefault(one.key, []).append(one)
     steps = [_merged(parts) for parts in shares.values()]
+    steps = [_with_group(one, groups[one.group_id], rates) if one.group_id and one.group_id in groups else one for one in steps]
     claimed = {one.group_id for one in steps}
-    for name, group in groups.items():
-        if name not in claimed and group.topics:
-            step = _from_group(name, group)
+    for name, step in (group_steps or GroupSteps()).of(groups, rates).items():
+        if name not in claimed:
             # Queries of different SQL services can have the same ID.
             steps.append(replace(step, name=name) if step.key in shares else step)
             shares[step.key] = []
-    steps = [_with_group(one, groups[one.group_id], rates) if one.group_id and one.group_id in groups else one for one in steps]
-    return sorted(steps, key=lambda one: (_URGENCY.index(one.tone), list(Kind).index(one.kind), one.name))
+    return sorted(steps, key=lambda one: (_URGENCY.index(one.tone), _KINDS.index(one.kind), one.name))
 
 
 def with_dead_letters(step: Step, queues: Sequence[GroupQueue]) -> Step:

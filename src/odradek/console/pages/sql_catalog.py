@@ -7,9 +7,9 @@ from typing import Any, Final, NamedTuple
 
 from odradek.base.sql_headers import OWN_CLIENT_HEADERS
 from odradek.console.charts.column_types import is_number_type, is_time_type
+from odradek.console.cluster.platform_topics import may_be_platform_topic
 from odradek.console.cluster.services import Service
 from odradek.sql.language.dialect import DIALECT_SETTING, Dialect
-from odradek.toolkit.display.platform_topics import has_state_suffix, is_platform_topic
 
 _DIALECT_NAMES: Final = {"standard": "Standard (PostgreSQL)", "ksqldb": "ksqlDB"}
 _TYPE_NAMES: Final = {"DECFLOAT": "NUMERIC", "TIME_US": "TIME", "TIMESTAMP_US": "TIMESTAMP", "TIMESTAMP_TZ": "TIMESTAMPTZ"}
@@ -73,7 +73,7 @@ async def read_catalog(server: Service) -> Catalog:
         return Catalog(sources, {"": _DIALECT_NAMES["ksqldb"]}, "", [])
     default = Dialect.of(settings).settings[DIALECT_SETTING]
     undeclared = {topic["name"] for topic in shown["topics"]} - {source.topic for source in sources}
-    topics = sorted(name for name in undeclared if not is_platform_topic(name, ()) and not has_state_suffix(name))
+    topics = sorted(name for name in undeclared if not may_be_platform_topic(name))
     return Catalog(sources, _DIALECT_NAMES | {default: f"{_DIALECT_NAMES[default]}, the server's default"}, default, topics)
 
 
