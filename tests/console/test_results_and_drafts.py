@@ -348,7 +348,7 @@ def test_more_live_charts_than_connections_follow_their_query(platform, page):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("name", "label"), [("by_town", "by_town"), ('"By City"', '"By City"')])
+@pytest.mark.parametrize(("name", "label"), [("by_town", "by_town"), ('"By-City"', "By-City")])
 def test_view_is_opened_from_the_data_flow_and_dropped_as_it_is_spelled(platform, page, name, label):
     with connect(platform.sql) as sql:
         sql.execute(f"CREATE MATERIALIZED VIEW {name} AS SELECT count(*) AS n FROM amounts")
@@ -362,7 +362,8 @@ def test_view_is_opened_from_the_data_flow_and_dropped_as_it_is_spelled(platform
     click(page, "Run")
     fill(page, {"confirm": label})
     click(page, "Execute 1 statement")
-    done(page, "dropped")
+    assert "DROP MATERIALIZED VIEW" in done(page, "")
+    expect(page.locator(".catalog")).not_to_contain_text(label)
 
 
 def test_dialog_keeps_its_text_until_it_is_closed(page):
