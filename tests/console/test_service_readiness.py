@@ -39,3 +39,5 @@ def test_overview_shows_a_stalled_iceberg_table(tmp_path):
         text = wait_until(lambda: httpx.get(f"{url}/c/local/", timeout=60).text, accept=lambda text: "Iceberg tables are stalled" in text)
     assert "orders: odradek.iceberg.warehouse is not set" in text
     assert "The cluster is healthy" not in text
+    # With only `-b`, that command would not check the console's services.
+    assert f"odradek status -b {kafka.bootstrap}</code>" not in text

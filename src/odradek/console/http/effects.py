@@ -46,5 +46,6 @@ def fingerprint(data: object) -> str:
 def require_unchanged(form: Fields, current: object, what: str) -> None:
     """Raise Failure if the form's `version` is the fingerprint of other data. A form that creates something has none."""
     if form.text("version") not in ("", fingerprint(current)):
-        detail = "Nothing was saved, because that would undo the other change. Reload the page, and make your change again."
+        remedy = "Reload the page, discard the restored text, and make your change again."
+        detail = f"Nothing was saved, because that would undo the other change. {remedy}"
         raise Failure(f"{what} has changed since you opened this form", detail, status=409)

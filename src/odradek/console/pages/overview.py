@@ -56,6 +56,8 @@ async def overview(page: Page) -> Response:
         "overview.html",
         sample=sample,
         verdict=verdict,
+        # With another address alone, the command would not find the services.
+        has_status_command=page.cluster.context is not None or page.cluster.bootstrap == BOOTSTRAP_DEFAULT,
         problems=[(problem, _command(page, problem)) for problem in problems[:PROBLEMS_SHOWN_MAX]],
         omitted_count=max(0, len(problems) - PROBLEMS_SHOWN_MAX),
         step_by_name={step.name: step for step in flow.steps if step.kind in (Kind.SOURCE, Kind.SINK, Kind.SQL)},
