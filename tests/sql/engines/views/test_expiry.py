@@ -134,6 +134,18 @@ def test_steps_within_one_window_keep_their_bounded_state(query):
     assert (view.plan.notices, sizes[-1] <= sizes[10] + 3) == ((), True)
 
 
+@pytest.mark.parametrize("joined", ["", "JOIN a ON a.id = s.k"])
+def test_record_from_the_far_future_deletes_no_window_of_a_backfill(joined):
+    query = f"SELECT date_trunc('hour', s.rowtime) AS h, count(*) AS n FROM s {joined} GROUP BY 1"
+    view = RunningView(query, functions=standard(), retention_ms=3 * HOUR_MS)
+    view.send("a", 1, {})
+    for number, hours_ahead in enumerate([-1_000, 500_000, -999, -999]):
+        view.send("s", number, {"K": 1}, time=NOW_MS + hours_ahead * HOUR_MS)
+        view.rows()
+
+    assert [row[1] for row in sorted(view.rows())] == [1, 2, 1]
+
+
 def test_view_that_may_have_state_keeps_its_steps():
     plan = plan_of(COMBINING[0], standard(), retention_ms=HOUR_MS, keeps_first_rules=True)
 

@@ -36,7 +36,8 @@ def test_explain_shows_pruned_columns_pushed_filters_and_growth():
         " | sent to one task",
         "[ AGGREGATE ] COUNT(*) by K | stores: one entry per group; grows without limit, with each new group"
         " | to bound it, run ALTER STREAM"
-        " S ADD WATERMARK FOR ts AS ts - INTERVAL '5 minutes', and use a window of the watermark's column in GROUP BY",
+        " S ADD WATERMARK FOR ts AS ts - INTERVAL '5 minutes', and use a window of the watermark's column in GROUP BY"
+        ", as TUMBLE(stream, ts, INTERVAL '1 minute') gives",
         "[ FILTER ] ((X = 1) OR (X = 2))",
         "[ SOURCE ] S from topic s, columns: K, X | stores: nothing | repartitioned",
         "[ TABLE ] latest row by ID | stores: one entry per key; grows with each new key, and keeps deleted keys without limit",

@@ -116,6 +116,8 @@ def test_a_condition_on_an_age_bounds_the_state(condition):
         ("WITH RECURSIVE c AS (SELECT id FROM a UNION SELECT id FROM c) SELECT * FROM c", "WITH RECURSIVE", "LEFT JOIN"),
         ("SELECT h FROM s, generate_series(now() - interval '1 day', now(), interval '1 hour') h", "follows the clock", "fixed series"),
         ("SELECT time_bucket_gapfill('1 hour', to_timestamp(x)), count(*) FROM s GROUP BY 1", "(?i)gapfill", "generate_series"),
+        ("SELECT count(*) FROM s GROUP BY tumble(to_timestamp(x), interval '1 minute')", "(?i)tumble", "FROM TUMBLE("),
+        ("SELECT last(x ORDER BY id) FROM s", "(?i)last", "last_value"),
         ("SELECT * FROM TABLE(CUMULATE(TABLE s, DESCRIPTOR(ts), '1 hour', '1 day'))", "CUMULATE", "OVER"),
         ("SELECT * FROM TUMBLE(s, ts, INTERVAL '1 month')", "fixed length", "date_trunc"),
         ("SELECT * FROM HOP(s, ts, INTERVAL '1 hour')", "number of arguments", "slide, size"),

@@ -394,3 +394,20 @@ def test_late_record_is_counted_and_listed_although_a_partition_is_idle(platform
     platform.send(128)
     platform.sql.execute(f"CREATE OR REPLACE MATERIALIZED VIEW sums AS {query}")
     assert {(1,), (2,), (16,)} <= set(platform.view("sums"))
+
+
+@pytest.mark.slow
+def test_replacement_of_a_final_view_switches_only_after_its_partitions_are_idle_too(platform):
+    platform.declare()
+    platform.sql.execute("ALTER STREAM clicks ADD WATERMARK FOR rowtime AS rowtime - INTERVAL '1 minute'")
+    for n, age_minutes in ((1, 30), (2, 20), (4, 0)):
+        platform.send(n, age_ms=age_minutes * 60_000)
+    platform.sql.execute("SET 'watermark.idle.partition.ms' = '100'")
+    query = "SELECT {} AS n FROM clicks GROUP BY date_trunc('minute', rowtime) EMIT ON WINDOW CLOSE"
+    platform.sql.execute(f"CREATE MATERIALIZED VIEW sums AS {query.format('sum(n)')}")
+    eventually(lambda: sorted(platform.sql.execute("SELECT n FROM sums")), [(1,), (2,)])
+
+    platform.sql.execute("SET 'watermark.idle.partition.ms' = '8000'")
+    platform.sql.execute(f"CREATE OR REPLACE MATERIALIZED VIEW sums AS {query.format('10 * sum(n)')}")
+
+    assert sorted(platform.view("sums")) == [(10,), (20,)]

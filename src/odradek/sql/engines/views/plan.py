@@ -202,7 +202,7 @@ class AggregateStep(Step):
     """Returns the keys and then the results of the calls."""
 
     kind = "AGGREGATE"
-    bounding_clause = "a window of the watermark's column in GROUP BY"
+    bounding_clause = "a window of the watermark's column in GROUP BY, as TUMBLE(stream, ts, INTERVAL '1 minute') gives"
     calls: Sequence[Call]
     is_total: bool
     retention: Retention | None
@@ -333,7 +333,7 @@ class WindowStep(Step):
     """Returns the input columns, and then the results of the calls."""
 
     kind = "WINDOW"
-    bounding_clause = "ORDER BY the watermark's column with a frame that ends, or a window of that column in PARTITION BY"
+    bounding_clause = "ORDER BY the watermark's column with a frame that ends and without LEAD, or a window of that column in PARTITION BY"
     order: Sequence[SortKey]
     calls: Sequence[WindowCall]
     rows_max: int
@@ -447,7 +447,7 @@ class ResultStep(Step):
         return f"the rows of the result; {self._growth()}"
 
     def advice(self) -> str:
-        return "keep a time in the result, and add WITH (RETENTION = '7 DAYS')" if self.has_unbounded_input else ""
+        return "add WITH (RETENTION = '7 DAYS'), which needs a time in every row of the result" if self.has_unbounded_input else ""
 
 
 def with_producers(steps: Iterable[Step]) -> set[Step]:

@@ -33,13 +33,22 @@ from odradek.sql.sqlstates import UNDEFINED_FUNCTION
 __all__ = ["ARITHMETIC", "Function", "FunctionKind", "Functions"]
 
 ARITHMETIC: Final = "ksql.arithmetic"
-# The functions with which TimescaleDB fills gaps.
-_GAP_FILLING: Final = ("TIME_BUCKET_GAPFILL", "LOCF", "INTERPOLATE")
 _GAP_FILLING_HINT: Final = (
     "To fill gaps, join the buckets to a series: SELECT h, count(e.ts) FROM generate_series(timestamptz '2027-01-01', "
     "timestamptz '2027-01-02', interval '1 hour') AS h LEFT JOIN events e ON date_trunc('hour', e.ts) = h GROUP BY h. "
     "last_value(x) IGNORE NULLS OVER (ORDER BY h) repeats the previous value."
 )
+_GROUP_WINDOWS: Final = [f"{window}{part}" for window in ("TUMBLE", "HOP", "SESSION") for part in ("", "_START", "_END")]
+_GROUP_WINDOW_HINT: Final = (
+    "Put the window in FROM: SELECT window_start, count(*) FROM TUMBLE(events, ts, INTERVAL '1 minute') GROUP BY window_start."
+)
+# By a function of TimescaleDB, Flink or DuckDB, how to do without it.
+_REWRITES: Final = {
+    **dict.fromkeys(("TIME_BUCKET_GAPFILL", "LOCF", "INTERPOLATE"), _GAP_FILLING_HINT),
+    **dict.fromkeys(_GROUP_WINDOWS, _GROUP_WINDOW_HINT),
+    "FIRST": "Write first_value(x ORDER BY ts).",
+    "LAST": "Write last_value(x ORDER BY ts).",
+}
 _LIBRARIES: Final = (
     strings.library,
     encodings.string_library,
@@ -103,7 +112,7 @@ class Functions:
     def get(self, name: str, position: Position | None = None) -> Function:
         if (function := self._find(name.upper())) is None:
             names = [*self._by_name, *(self._standard if self.dialect.is_standard else ())]
-            hint = _GAP_FILLING_HINT if name.upper() in _GAP_FILLING else nearest(name, names)
+            hint = _REWRITES.get(name.upper()) or nearest(name, names)
             raise SqlError(f"Can't find any functions with the name '{name}'", position, hint, sqlstate=UNDEFINED_FUNCTION)
         return function
 

@@ -26,6 +26,8 @@ from odradek.base.backoff import Backoff
 from odradek.base.errors import OdradekError
 from odradek.client import ClientError, TopicPartition
 from odradek.sql.engines.streaming.environment import ViewHealth
+from odradek.sql.engines.views.event_time.idleness import adopted_times, awaits_idleness
+from odradek.sql.engines.views.event_time.steps import FinalStep, timed_reads
 from odradek.sql.runtime.ddl.deleted_records import DeletedRecords
 from odradek.sql.runtime.ddl.replacing import check_input, feeding_views
 from odradek.sql.runtime.ddl.view_query import view_plan_of
@@ -83,6 +85,8 @@ class Replacement:
         self._topic = view_plan_of(self._deployment.query).sink.topic
         # The offsets up to which the new query's result is complete. None unless this server has let it pass the old one.
         self._passed: dict[TopicPartition, int] | None = None
+        # The times of the old query's idle partitions when the new one first caught up.
+        self._adopted_ms: dict[TopicPartition, int] | None = None
 
     @property
     def _deployment(self) -> Deployment:
@@ -169,9 +173,23 @@ class Replacement:
             await self._enter("SWITCHING" if has_passed else "BACKFILLING", deployment)
         else:
             await self._catch_up_sources(deployment.query.sources, awaits_topics=not _is_in_circuit(deployment))
-            if await self._catch_up():
-                await self._check_input()
-                await self._enter("CATCHING_UP", deployment)
+            if not await self._catch_up():
+                return
+            if await self._lacks_final_rows():
+                await asyncio.sleep(_WRONG_POLL_S)
+                return
+            await self._check_input()
+            await self._enter("CATCHING_UP", deployment)
+
+    async def _lacks_final_rows(self) -> bool:
+        """The old query has closed windows past its idle partitions. The new one does so only after it has waited for them too."""
+        new_steps, old_steps = (view_plan_of(deployment.query).view.steps for deployment in (self._deployment, self._old))
+        if not isinstance(new_steps[-1], FinalStep):
+            return False
+        if self._adopted_ms is None:
+            self._adopted_ms = adopted_times(timed_reads(old_steps), await self._cluster.committed_values(self._old_group))
+        committed = await self._cluster.committed_values(self._deployment.application_id)
+        return awaits_idleness(timed_reads(new_steps), committed, self._adopted_ms)
 
     async def _catch_up(self) -> bool:
         if (runner := self._runners.get(self._id)) is None or runner.view is None:

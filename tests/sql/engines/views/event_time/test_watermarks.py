@@ -226,6 +226,18 @@ def test_query_that_is_never_final_is_rejected_with_the_reason(engine, query, re
         engine.run(f"CREATE MATERIALIZED VIEW v AS {query} EMIT ON WINDOW CLOSE")
 
 
+def test_full_join_is_final_with_the_time_that_its_rejection_names(engine):
+    join = "FROM orders o FULL JOIN payments p ON p.id = o.id AND p.ts BETWEEN o.ts AND o.ts + INTERVAL '1 minute'"
+    with pytest.raises(SqlError, match="no time of the result") as rejection:
+        engine.run(f"CREATE MATERIALIZED VIEW v AS SELECT o.id {join} EMIT ON WINDOW CLOSE")
+    assert "COALESCE(a.ts, b.ts)" in rejection.value.hint
+
+    engine.run(f"CREATE MATERIALIZED VIEW v AS SELECT o.id, COALESCE(o.ts, p.ts) AS ts {join} EMIT ON WINDOW CLOSE")
+    send(engine, "orders", 0, 30, 30, key=1)
+    send(engine, "payments", 1, 30, 30, key=2)
+    assert len(engine.rows("V")) == 2
+
+
 def test_replacement_never_rewrites_the_topic_of_final_rows(engine):
     engine.run(f"CREATE MATERIALIZED VIEW v AS {FIVES} EMIT ON WINDOW CLOSE")
 

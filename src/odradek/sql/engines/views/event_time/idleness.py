@@ -183,3 +183,27 @@ def _stream_time(step: ReadStep, readers: Mapping[TopicPartition, Committed], wa
     current = [jump_ms for jump_ms in jumps_ms if jump_ms >= current_from_ms]
     time_ms = min(max([newest_ms, *supported, *current]), wall_clock_ms)
     return _StreamTime(time_ms, time_ms >= current_from_ms)
+
+
+def adopted_times(steps: Sequence[ReadStep], committed: Mapping[TopicPartition, Mapping[str, int]]) -> dict[TopicPartition, int]:
+    """The times that a view has given its idle partitions."""
+    return {
+        partition: values[name]
+        for step in steps
+        for partition, values in committed.items()
+        if partition.topic == step.source.topic and (name := TimeNames.of(step).adopted) in values
+    }
+
+
+def awaits_idleness(
+    steps: Sequence[ReadStep], committed: Mapping[TopicPartition, Mapping[str, int]], adopted_ms: Mapping[TopicPartition, int]
+) -> bool:
+    """Whether a view that has read all records is held back by a partition to which another view has given these times."""
+    times_ms = [
+        (partition, TimeNames.of(step).partition_ms(committed.get(partition, {})))
+        for step in steps
+        for partition in {*committed, *adopted_ms}
+        if partition.topic == step.source.topic
+    ]
+    newest_ms = max((time_ms for _, time_ms in times_ms), default=NO_TIME)
+    return any(time_ms < min(adopted_ms.get(partition, NO_TIME), newest_ms) for partition, time_ms in times_ms)

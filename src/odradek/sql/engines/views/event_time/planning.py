@@ -83,6 +83,9 @@ def _never_final(steps: Sequence[Step], analysis: TimeAnalysis) -> SqlError:
         if isinstance(step, ClockStep):
             hint = "Compare the times of the records instead, as in p.ts <= o.ts + INTERVAL '15 minutes'."
             return SqlError(f"{_NEVER_FINAL} a condition on NOW() changes them without a record.", hint=hint)
+        if isinstance(step, JoinStep) and step.join_kind == "FULL" and step.closings and all(step.closings):
+            # Its rows close, but each of its two times can be NULL.
+            continue
         if not isinstance(step, JoinStep) or all(read.time for read in upstream_sources(step)):
             message = f"{_NEVER_FINAL} a later record can always change the rows of the step {step.kind} ({step.describe()})."
             return SqlError(message, hint=f"Use {step.bounding_clause}.")

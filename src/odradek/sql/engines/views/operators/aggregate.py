@@ -41,6 +41,8 @@ _KEY: Final = itemgetter(0)
 _STATE: Final = itemgetter(1)
 # The input on which the tasks of a step with a retention exchange their horizons.
 _HORIZONS: Final = 1
+# A wrong time zone stays within this.
+_AHEAD_MS_MAX: Final = DAY_MS
 _EARLIEST: Final = -(1 << 63)
 
 
@@ -283,16 +285,18 @@ class ExpiringAggregate(Aggregate):
         if side == _HORIZONS:
             self._advance(max(items))
             return
+        now_ms = self._resources.now_ms()
+        # A record from the far future must not delete any window, and one from a fast clock not the current ones.
+        now, plausible_max = now_ms * 1_000 // self._unit_us, (now_ms + _AHEAD_MS_MAX) * 1_000 // self._unit_us
         current, newest = [], _EARLIEST
         for item in items:
             if (time := item[0][self._index]) is not None and time < self._horizon:
                 self._resources.problems.count(LATE, item[1][0] if self._combine is None else item[1])
             else:
                 current.append(item)
-                newest = newest if time is None else max(newest, time)
+                newest = newest if time is None or time > plausible_max else max(newest, time)
         super().accept(side, current)
-        # One record from the far future must not delete the current windows.
-        if self._advance(min(newest, self._resources.now_ms() * 1_000 // self._unit_us) - self._span):
+        if self._advance(min(newest, now) - self._span):
             self._resources.broadcast(_HORIZONS, [self._horizon])
             self._resources.problems.note_newest_window(self._horizon + self._span)
 
