@@ -121,6 +121,15 @@ def test_repeated_submission_runs_once(kafka, session):
     assert session.post("topic/clicked/produce", {"value": "a"}, **{"x-submission": ""}).status_code == 400
 
 
+def test_deleting_the_group_of_a_failed_sink_names_its_connector(kafka, session, tmp_path):
+    write(kafka.bootstrap, "copied", ["1", "not JSON"])
+    fields = {"name": "copier", "plugin": "FileStreamSink", "set.topics": "copied", "set.file": str(tmp_path / "copy")}
+    session.post("connect/save", fields).raise_for_status()
+
+    wait_until(lambda: session.post("group/delete?id=connect-copier").text, accept=lambda text: "position of connector copier" in text)
+    session.agree("connector/delete?name=copier").raise_for_status()
+
+
 def test_second_editor_of_a_connector_is_told(kafka, session, tmp_path):
     write(kafka.bootstrap, "edited", [])
     fields = {"name": "out ", "plugin": "FileStreamSink", "set.topics": "edited", "set.file": str(tmp_path / "a")}

@@ -124,8 +124,10 @@ def test_every_page_responds_while_the_sql_server_and_the_registry_hang(platform
         with console(tmp_path, "-b", platform.kafka.bootstrap, *services) as url:
             # Without a timeout in the console, these requests would never end.
             responses = threads.map(lambda path: httpx.get(f"{url}/c/local/{path}", timeout=25, trust_env=False), paths)
+            by_path = dict(zip(paths, responses, strict=True))
 
-            assert {response.status_code for response in responses} == {200, 503}
+    assert {response.status_code for response in by_path.values()} == {200, 503}
+    assert ('id="editor"' in by_path["sql"].text, "is not responding" in by_path["sql"].text) == (True, True)
 
 
 def test_connector_that_makes_no_progress_has_one_state_on_every_page(platform, page):

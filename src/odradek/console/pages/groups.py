@@ -174,9 +174,13 @@ def delete(page: Page) -> Change:
             raise Failure(f"The group has {counted(len(group.members), 'member')}", "Stop them first.", status=409)
         lags = (await any_type.group_lags(page.admin, [group]))[group_id]
         offsets = {str(lag.partition): lag.committed.offset for lag in lags if lag.committed}
+        users = dict.fromkeys(use.user for use in (await usage_of(page.access)).of(group_id, ResourceKind.GROUP))
         return Effect(
             title=f"This deletes the offsets of {group_id} in {counted(len(offsets), 'partition')} permanently",
-            lines=["A consumer that joins it later reads these partitions again or skips to their end, depending on its settings."],
+            lines=[
+                *(f"It has the position of {user}, which can then repeat or skip records." for user in users),
+                "A consumer that joins it later reads these partitions again or skips to their end, depending on its settings.",
+            ],
             rows=[f"{partition} at offset {offset:,}" for partition, offset in offsets.items()],
             verb="Delete group",
             basis=offsets,

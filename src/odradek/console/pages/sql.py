@@ -11,6 +11,7 @@ import json
 import re
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing, suppress
+from http import HTTPStatus
 from typing import Any, Final, NamedTuple
 
 from starlette.responses import Response
@@ -23,7 +24,15 @@ from odradek.console.errors import Failure
 from odradek.console.http.effects import fingerprint
 from odradek.console.http.page import Change, Page, Routes, command_line
 from odradek.console.http.streaming import Event
-from odradek.console.pages.sql_catalog import dependencies, read_catalog, read_plain_views, read_sources, type_name
+from odradek.console.pages.sql_catalog import (
+    UNKNOWN_CATALOG,
+    Catalog,
+    dependencies,
+    read_catalog,
+    read_plain_views,
+    read_sources,
+    type_name,
+)
 from odradek.console.pages.sql_charts import DISPLAYS, chart_events
 from odradek.console.pages.sql_reviews import has_cascade, names_to_confirm, plan_drops
 from odradek.console.pages.sql_secrets import check_sources, connector_secrets
@@ -67,11 +76,22 @@ def unconfigured(page: Page) -> Response:
 async def editor(page: Page) -> Response:
     if page.cluster.sql is None:
         return unconfigured(page)
-    (listed,) = await sql_server(page).call("POST", "ksql", body={"ksql": "SHOW QUERIES;"}, is_quick=True)
+    try:
+        (listed,) = await sql_server(page).call("POST", "ksql", body={"ksql": "SHOW QUERIES;"}, is_quick=True)
+        catalog = await read_catalog(sql_server(page))
+    except Failure as failure:
+        if failure.status != HTTPStatus.SERVICE_UNAVAILABLE:
+            raise
+        # The editor has the user's unsent text, so only the two lists wait for the server.
+        outage = Failure(failure.title, f"{failure.detail}. Start or restart that server.", status=failure.status)
+        return _editor_page(page, UNKNOWN_CATALOG, queries=outage, plain_views=outage)
     # The clients' queries come first, starting with the oldest. Persistent queries have no age.
     queries = sorted(listed["queries"], key=lambda query: -query.get("ageSeconds", -1))
-    catalog = await read_catalog(sql_server(page))
     plain_views = await page.panel("the list of views", read_plain_views(sql_server(page)))
+    return _editor_page(page, catalog, queries=queries, plain_views=plain_views)
+
+
+def _editor_page(page: Page, catalog: Catalog, *, queries: list[Any] | Failure, plain_views: list[str] | Failure) -> Response:
     # A link that has a script but no dialect means the server's default.
     dialect = "standard" if "standard" in catalog.dialects and not page.query.text("q") else catalog.default_dialect
     return page.render(

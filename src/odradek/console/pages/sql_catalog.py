@@ -63,6 +63,10 @@ class Catalog(NamedTuple):
         return [other.name for other in self.sources if source.name in other.read_by]
 
 
+# For a server that does not respond. An empty dialect is not sent.
+UNKNOWN_CATALOG: Final = Catalog([], {"": "The server's default"} | _DIALECT_NAMES, "", [])
+
+
 async def read_catalog(server: Service) -> Catalog:
     """Raises Failure."""
     sources = await read_sources(server)

@@ -61,7 +61,7 @@ def test_only_a_documented_rejection_is_removed_and_counted():
 
 
 def test_a_forgotten_second_extreme_is_found_and_shrunk(monkeypatch):
-    monkeypatch.setattr(Aggregate, "_first_candidate", lambda *_: None)
+    monkeypatch.setattr(Aggregate, "_first_candidates", lambda self, section, keys: [None] * len(keys))
     seed, found = next((seed, one) for seed in range(30) for one in compare(generate(seed)[0], shuffled))
     small, difference = shrink(seed, found, lambda case: shuffled.run(case, Counter()), 12)
     original = generate(seed)[0].only([found.view])
