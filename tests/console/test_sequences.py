@@ -13,6 +13,14 @@ KEPT = {
     "old search says its age": [("open", "search"), ("outside", "truncate")],
     "old subject says its age": [("open", "subject"), ("outside", "set level")],
     "catalog has the current plain views": [("open", "sql"), ("outside", "create view")],
+    "deleted subject gets no level": [
+        ("open", "subject"),
+        ("dialog", "delete subject"),
+        ("submit", "delete subject", "lost"),
+        ("cancel",),
+        ("dialog", "level"),
+        ("submit", "level", "slow"),
+    ],
     "restored form repeats no change": [*PRODUCE, ("submit", "produce", "slow"), ("reload",), ("submit", "produce", "once")],
     "text typed during a request is kept": [
         *PRODUCE,

@@ -234,6 +234,9 @@ def change_compatibility(page: Page) -> Change:
     subject, level = page.query.required("subject"), page.form.choice("level", LEVELS)
 
     async def run() -> str:
+        # A registry would also store the level of a deleted subject, and apply it to the next one with that name.
+        if await _call(page, "GET", "subjects", subject, "versions", is_optional=True) is None:
+            raise Failure(f"The subject {subject} does not exist", "It may have been deleted. Nothing was changed.", status=NOT_FOUND)
         require_unchanged(page.form, await asyncio.to_thread(read_level, _registry(page), subject), "The compatibility level")
         before, after = await asyncio.to_thread(change_level, _registry(page), subject, level or None)
         if before == after:
