@@ -187,12 +187,13 @@ def _stream_time(step: ReadStep, readers: Mapping[TopicPartition, Committed], wa
 
 def adopted_times(steps: Sequence[ReadStep], committed: Mapping[TopicPartition, Mapping[str, int]]) -> dict[TopicPartition, int]:
     """The times that a view has given its idle partitions."""
-    return {
-        partition: values[name]
-        for step in steps
-        for partition, values in committed.items()
-        if partition.topic == step.source.topic and (name := TimeNames.of(step).adopted) in values
-    }
+    times_ms = {}
+    for step in steps:
+        name = TimeNames.of(step).adopted
+        for partition, values in committed.items():
+            if partition.topic == step.source.topic and name in values:
+                times_ms[partition] = values[name]
+    return times_ms
 
 
 def awaits_idleness(
