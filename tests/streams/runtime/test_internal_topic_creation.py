@@ -40,15 +40,13 @@ def create(cluster, replication_factor):
     asyncio.run(topics._create({"app-changelog": SimpleNamespace(partition_count=1, settings={})}))
 
 
-def test_the_default_replication_factor_waits_for_the_brokers():
+@pytest.mark.parametrize("replication_factor", [-1, 3])
+def test_creation_waits_for_the_brokers(replication_factor):
     cluster = StartingCluster(rejection_count=3)
-    create(cluster, -1)
+    create(cluster, replication_factor)
     assert list(cluster.topics) == ["app-changelog"]
 
 
-@pytest.mark.parametrize(("replication_factor", "request_count"), [(3, 1), (-1, internal_topics._CREATION_ATTEMPTS)])
-def test_a_cluster_that_stays_too_small_is_named_as_the_cause(replication_factor, request_count):
-    cluster = StartingCluster(rejection_count=1_000)
+def test_a_cluster_that_stays_too_small_is_named_as_the_cause():
     with pytest.raises(AssignmentError, match="only 2 broker"):
-        create(cluster, replication_factor)
-    assert cluster.request_count == request_count
+        create(StartingCluster(rejection_count=1_000), 3)

@@ -153,8 +153,8 @@ class InternalTopics:
                 log.info("created an internal topic", extra={"topic": name, "partitions": missing[name].partition_count})
             for name, error in created.refused.items():
                 code = error.code if isinstance(error, BrokerError) else None
-                # While a cluster starts, it can have fewer brokers than its own default needs.
-                lacks_brokers = code == ErrorCode.INVALID_REPLICATION_FACTOR and self._settings[REPLICATION_FACTOR] == -1
+                # A broker that is starting or restarting does not count.
+                lacks_brokers = code == ErrorCode.INVALID_REPLICATION_FACTOR
                 if lacks_brokers and attempt == 1:
                     log.warning("waiting for more brokers to create an internal topic", extra={"topic": name, "reason": str(error)})
                 if not (error.retriable or code == ErrorCode.TOPIC_ALREADY_EXISTS or (lacks_brokers and attempt < _CREATION_ATTEMPTS)):
