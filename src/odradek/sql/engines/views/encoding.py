@@ -184,10 +184,5 @@ def with_tail(head: bytes, tail: bytes) -> bytes:
     return head + tail + len(tail).to_bytes(4)
 
 
-def with_tails(heads: Iterable[bytes], tails: Iterable[bytes]) -> list[bytes]:
-    """Like `with_tail`, without a call for each."""
-    return [head + tail + len(tail).to_bytes(4) for head, tail in zip(heads, tails, strict=True)]
-
-
 def tail_of(data: bytes) -> bytes:
     return data[-4 - int.from_bytes(data[-4:]) : -4]

@@ -34,8 +34,7 @@ class SessionAggregate(Operator, Closer):
         self._key_of, self._time_column = key_getter(rows.keys), rows.columns.index(step.time)
         accumulators = Accumulators(AggregateStep([replace(rows, key_width=0)], [], step.calls, False, None))
         self._combine, self._merge = accumulators.combiner(), accumulators.merger()
-        self._problems = resources.problems
-        self._results = [accumulators.result(call, resources.problems.on_error) for call in step.calls]
+        self._finish = accumulators.finisher(resources.problems, {})
         self._decode = row_decoder([BIGINT, BIGINT, *accumulators.types])
         self._sessions = resources.section(0)
         self._index = TimeIndex(resources.section(1))
@@ -77,8 +76,7 @@ class SessionAggregate(Operator, Closer):
         self._emit((*key_columns, start, last), state, 1)
 
     def _emit(self, session: Row, state: Sequence[Any], weight: int) -> None:
-        self._problems.weight = weight
-        self.output.append(((*session, *[result(state) for result in self._results]), weight))
+        self.output += self._finish([(session, state)], weight)
 
     def close(self, time_ms: int) -> int:
         closed = self._index.take(self._closing.bound(time_ms), PAGE_ROWS)

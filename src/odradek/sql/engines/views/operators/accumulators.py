@@ -25,7 +25,6 @@ from odradek.sql.engines.views.encoding import (
     row_decoder,
     tail_of,
     with_tail,
-    with_tails,
 )
 from odradek.sql.engines.views.operators import standard_sums
 from odradek.sql.engines.views.plan import AggregateStep
@@ -56,8 +55,6 @@ OF_DOUBLES: Final[dict[str, tuple[Any, tuple[str, ...]]]] = {
 # As in `exact_sums`, the sums of doubles follow the numbers of values, infinities, negative infinities and NaNs.
 DOUBLE_COUNTERS: Final = 4
 _ANY_DECIMAL: Final = DecimalType(1, 0)
-# The code of `least` for one slot of the states `a` and `b`.
-_LEAST: Final = "(a[{0}] if b[{0}] is None or (a[{0}] is not None and a[{0}] < b[{0}]) else b[{0}])"
 
 
 def _slot_types(call: Call) -> list[SqlType]:
@@ -88,7 +85,7 @@ class Accumulators:
     def candidates(self, call: Call) -> Callable[[Sequence[Row]], list[bytes]]:
         """Like `candidate`, for many rows."""
         order, value_of = self._candidate_parts(call)
-        return lambda rows: with_tails(map(order, rows), pack_all(list(map(value_of, rows))))
+        return lambda rows: list(map(with_tail, map(order, rows), pack_all(list(map(value_of, rows)))))
 
     def _candidate_parts(self, call: Call) -> tuple[Callable[[Row], bytes], Callable[[Row], Row]]:
         columns = self._input.columns
@@ -146,7 +143,7 @@ class Accumulators:
 
     def merger(self) -> Callable[[Sequence[Any], Sequence[Any]], list[Any]]:
         writer = Writer(None)
-        templates = {"BYTES": _LEAST, "DECIMAL": writer.constant(EXACT.add) + "(a[{0}], b[{0}])"}
+        templates = {"BYTES": writer.constant(least) + "(a[{0}], b[{0}])", "DECIMAL": writer.constant(EXACT.add) + "(a[{0}], b[{0}])"}
         with writer.function(["a", "b"]) as name:
             slots = (templates.get(one.base, "a[{0}] + b[{0}]").format(index) for index, one in enumerate(self.types))
             writer.line(f"return [{', '.join(slots)}]")

@@ -7,7 +7,7 @@ A buffer instead combines the input of a step by key until the task runs its ste
     take()                        [(home, 5), (cart, 1)]
 
 The step has the same state and the same sum of its output as after all of the batches.
-The items wait as packed bytes, which need a third of the memory of their objects, and which the garbage collector does not scan.
+The items wait as packed bytes, which are smaller than their objects, and which the garbage collector does not scan.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from odradek.sql.engines.views.encoding import (
     tail_of,
     unpack,
     weights_in,
-    with_tails,
+    with_tail,
 )
 from odradek.sql.engines.views.operators.accumulators import Accumulators, Partial
 from odradek.sql.engines.views.operators.base import PAGE_KEYS, chunks
@@ -139,7 +139,7 @@ class FirstRowsBuffer(InputBuffer[tuple[bytes, int]]):
     def _encode(self, items: list[Change]) -> tuple[list[bytes], list[tuple[bytes, int]]]:
         changes = list(filter(itemgetter(1), items))
         rows = rows_in(changes)
-        positions = with_tails(map(self._order, rows), pack_all(rows))
+        positions = map(with_tail, map(self._order, rows), pack_all(rows))
         return pack_all(list(map(self._key_of, rows))), list(zip(positions, weights_in(changes), strict=True))
 
     def _combine(self, earlier: tuple[bytes, int], later: tuple[bytes, int]) -> tuple[bytes, int]:

@@ -51,7 +51,7 @@ class Table(Operator):
 
 def _merged(earlier: list[Any], later: list[Any]) -> list[Any]:
     if len(earlier) == len(later) == 1 and earlier[0][1] == later[0][1]:
-        return later if later[0][0] >= earlier[0][0] else [successor(earlier[0], later[0])]
+        return [successor(earlier[0], later[0])]
     by_partition = {version[1]: version for version in earlier}
     for version in later:
         by_partition[version[1]] = successor(by_partition.get(version[1]), version)
