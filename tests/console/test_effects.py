@@ -126,7 +126,9 @@ def test_deleting_the_group_of_a_failed_sink_names_its_connector(kafka, session,
     fields = {"name": "copier", "plugin": "FileStreamSink", "set.topics": "copied", "set.file": str(tmp_path / "copy")}
     session.post("connect/save", fields).raise_for_status()
 
-    wait_until(lambda: session.post("group/delete?id=connect-copier").text, accept=lambda text: "position of connector copier" in text)
+    review = wait_until(lambda: session.post("group/delete?id=connect-copier").text, accept=lambda text: "deletes the offsets" in text)
+
+    assert "position of connector copier" in review
     session.agree("connector/delete?name=copier").raise_for_status()
 
 

@@ -168,13 +168,12 @@ def delete(page: Page) -> Change:
     command = page.command("group", "delete", group_id)
 
     async def plan() -> Effect:
-        await _check_changeable(page, command, "that would be lost")
+        users = await _check_changeable(page, command, "that would be lost")
         group = await _described(page)
         if group.has_members:
             raise Failure(f"The group has {counted(len(group.members), 'member')}", "Stop them first.", status=409)
         lags = (await any_type.group_lags(page.admin, [group]))[group_id]
         offsets = {str(lag.partition): lag.committed.offset for lag in lags if lag.committed}
-        users = dict.fromkeys(use.user for use in (await usage_of(page.access)).of(group_id, ResourceKind.GROUP))
         return Effect(
             title=f"This deletes the offsets of {group_id} in {counted(len(offsets), 'partition')} permanently",
             lines=[
@@ -194,10 +193,12 @@ def delete(page: Page) -> Change:
     return Change(command=command, audit=("DELETE", "GROUP", group_id), plan=plan, run=run, next_url=page.url("groups"))
 
 
-async def _check_changeable(page: Page, command: str, problem: str) -> None:
-    group_id = page.query.required("id")
-    if use := (await usage_of(page.access)).protection(group_id, ResourceKind.GROUP):
-        raise protected_failure(group_id, use, command, problem)
+async def _check_changeable(page: Page, command: str, problem: str) -> list[str]:
+    """Raise Failure if the group is protected. Return what else uses it, such as a connector."""
+    group_id, usage = page.query.required("id"), await usage_of(page.access)
+    if protection := usage.protection(group_id, ResourceKind.GROUP):
+        raise protected_failure(group_id, protection, command, problem)
+    return list(dict.fromkeys(use.user for use in usage.of(group_id, ResourceKind.GROUP)))
 
 
 async def _positions(page: Page, group: GroupDescription) -> dict[str, int]:
