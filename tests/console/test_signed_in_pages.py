@@ -28,7 +28,11 @@ def site(tmp_path_factory):
     home, port = tmp_path_factory.mktemp("home"), free_port()
     with ExitStack() as stack:
         issuer = stack.enter_context(identity_provider([f"http://127.0.0.1:{port}"]))
-        validation = {"sasl.oauthbearer.jwks.endpoint.url": f"{issuer}/jwks", "sasl.oauthbearer.expected.audience": "kafka"}
+        validation = {
+            "sasl.oauthbearer.jwks.endpoint.url": f"{issuer}/jwks",
+            "sasl.oauthbearer.expected.issuer": issuer,
+            "sasl.oauthbearer.expected.audience": "kafka",
+        }
         cluster = stack.enter_context(secured_cluster(tmp_path_factory.mktemp("node"), settings=validation))
         add_service_user(cluster)
         kinds = ResourceKind.TOPIC, ResourceKind.GROUP, ResourceKind.TRANSACTIONAL_ID

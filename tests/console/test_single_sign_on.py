@@ -57,7 +57,11 @@ def site(tmp_path_factory):
         (site.home / "secret").write_text("console-secret\r\n")
         site.given = {"oidc.issuer": site.issuer, "oidc.client.id": "console", "oidc.scope": "kafka"}
         site.oidc = oidc_settings(site.given, {SECRET_VARIABLE: "console-secret"})
-        validation = {"sasl.oauthbearer.jwks.endpoint.url": f"{site.issuer}/jwks", "sasl.oauthbearer.expected.audience": "kafka"}
+        validation = {
+            "sasl.oauthbearer.jwks.endpoint.url": f"{site.issuer}/jwks",
+            "sasl.oauthbearer.expected.issuer": site.issuer,
+            "sasl.oauthbearer.expected.audience": "kafka",
+        }
         site.cluster = stack.enter_context(secured_cluster(tmp_path_factory.mktemp("node"), settings=validation))
         site.cluster.admin.create_topics({"orders": NewTopic(), "payroll": NewTopic()}).all()
         site.cluster.set_acls(ALICE, acl(ALICE, "READ", "orders"))

@@ -38,7 +38,7 @@ def publish(path: Path, *keys: ECKey, entries=()) -> str:
 
 
 def signed(by: ECKey, user: str = "anna") -> str:
-    return jwt.encode({"alg": "ES256", "kid": by.kid}, {"sub": user, "exp": int(time.time()) + 600}, by)
+    return jwt.encode({"alg": "ES256", "kid": by.kid}, {"sub": user, "iss": "provider", "exp": int(time.time()) + 600}, by)
 
 
 def test_client_is_let_in_by_a_token_that_the_provider_has_signed(tmp_path: Path) -> None:
@@ -47,6 +47,7 @@ def test_client_is_let_in_by_a_token_that_the_provider_has_signed(tmp_path: Path
     settings = secured_settings(listeners) | {
         "sasl.enabled.mechanisms": "OAUTHBEARER",
         "sasl.oauthbearer.jwks.endpoint.url": publish(tmp_path / "keys.json", known),
+        "sasl.oauthbearer.expected.issuer": "provider",
     }
 
     async def send(address: str, by: ECKey, block_ms: int = 2_000) -> int | None:
@@ -92,7 +93,7 @@ def test_revoked_key_is_dropped_while_no_client_authenticates(tmp_path):
     revoked, timers = key("revoked"), []
     url = publish(tmp_path / "keys.json", revoked)
     given = secured_settings() | {"sasl.enabled.mechanisms": "OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url": url}
-    settings = Settings.of(BROKER_SETTINGS, given)
+    settings = Settings.of(BROKER_SETTINGS, given | {"sasl.oauthbearer.expected.issuer": "provider"})
     logins = ListenerLogins(lambda: settings, None, None, ManualClock(), lambda work: work(), lambda *timer: timers.append(timer))
     mechanism = logins.rules_of("SASL_PLAINTEXT").mechanisms["OAUTHBEARER"]
     message = f"n,,\x01auth=Bearer {signed(revoked)}\x01\x01".encode()

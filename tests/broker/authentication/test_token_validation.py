@@ -20,7 +20,7 @@ from tests.security.sasl.test_bearer import first, token
 OWN = "listener.name.clients.oauthbearer."
 JAAS = {f"{OWN}sasl.jaas.config": 'OAuthBearerLoginModule required unsecuredLoginStringClaim_sub="x";'}
 KEY = key("provider")
-CLAIMS = {"sub": "anna", "exp": int(time.time()) + 86_400}
+CLAIMS = {"sub": "anna", "iss": "provider", "exp": int(time.time()) + 86_400}
 
 
 def listener(given):
@@ -36,6 +36,10 @@ def listener(given):
 def signed(header=None, **claims):
     registry = jws.JWSRegistry(strict_check_header=False)
     return jwt.encode({"alg": "ES256", "kid": KEY.kid, **(header or {})}, CLAIMS | claims, KEY, registry=registry)
+
+
+def provider(url):
+    return {"sasl.oauthbearer.jwks.endpoint.url": url, "sasl.oauthbearer.expected.issuer": "provider"}
 
 
 @pytest.fixture
@@ -56,7 +60,7 @@ def test_keys_issuer_and_audience_apply_under_every_prefix(keys, prefix):
 
 @pytest.mark.parametrize("name", ["admin", "node"])
 def test_token_cannot_name_a_built_in_user(keys, tmp_path, name):
-    given = {"sasl.oauthbearer.jwks.endpoint.url": keys}
+    given = provider(keys)
     with_built_in_users = listener(given | {"odradek.cluster.secret.folder": str(tmp_path)})
 
     assert with_built_in_users(signed())
@@ -65,41 +69,50 @@ def test_token_cannot_name_a_built_in_user(keys, tmp_path, name):
 
 
 def test_token_with_an_audience_is_rejected_if_none_is_expected(keys):
-    accepts = listener({"sasl.oauthbearer.jwks.endpoint.url": keys})
+    accepts = listener(provider(keys))
 
     assert accepts(signed())
     assert not accepts(signed(aud="payroll"))
 
 
 def test_any_audience_is_accepted_if_that_is_allowed_and_none_is_expected(keys):
-    given = {"sasl.oauthbearer.jwks.endpoint.url": keys, f"{OWN}sasl.oauthbearer.allow.unverified.audience": "true"}
+    given = provider(keys) | {f"{OWN}sasl.oauthbearer.allow.unverified.audience": "true"}
 
     assert listener(given)(signed(aud="payroll"))
     assert not listener(given | {"sasl.oauthbearer.expected.audience": "kafka"})(signed(aud="payroll"))
 
 
-@pytest.mark.parametrize("claim", ["audience", "issuer"])
-def test_claim_without_an_expected_value_warns_unless_it_is_allowed_or_forbidden(keys, claim, caplog):
-    given = {"sasl.oauthbearer.jwks.endpoint.url": keys}
-    opt_out, expected = f"{OWN}sasl.oauthbearer.allow.unverified.{claim}", f"sasl.oauthbearer.expected.{claim}"
+def test_missing_audience_warns_unless_it_is_allowed_or_forbidden(keys, caplog):
+    opt_out, expected = f"{OWN}sasl.oauthbearer.allow.unverified.audience", "sasl.oauthbearer.expected.audience"
 
-    listener(given | {opt_out: "true"})
-    listener(given)
+    listener(provider(keys) | {opt_out: "true"})
+    listener(provider(keys))
     with pytest.raises(SettingError, match=f"but no {expected}"):
-        listener(given | {opt_out: "false"})
+        listener(provider(keys) | {opt_out: "false"})
 
     assert [getattr(record, "missing", None) for record in caplog.records].count(expected) == 1
 
 
+def test_missing_issuer_stops_the_start_unless_any_issuer_is_allowed(keys):
+    """A provider can sign the tokens of all its tenants with the same keys."""
+    given = {"sasl.oauthbearer.expected.audience": "kafka", "sasl.oauthbearer.jwks.endpoint.url": keys}
+
+    with pytest.raises(SettingError, match=r"set sasl\.oauthbearer\.expected\.issuer"):
+        listener(given)
+    accepts = listener(given | {f"{OWN}sasl.oauthbearer.allow.unverified.issuer": "true"})
+
+    assert accepts(signed(iss="another tenant", aud="kafka"))
+
+
 def test_private_header_fields_and_certificate_chains_are_accepted(keys):
-    accepts = listener({"sasl.oauthbearer.jwks.endpoint.url": keys})
+    accepts = listener(provider(keys))
 
     assert accepts(signed({"cat": "example", "x5c": ["A" * 3000]}))
     assert not accepts(signed({"cat": "example"})[:-8] + "AAAAAAAA")
 
 
 def test_malformed_tokens_are_rejected_without_an_exception(keys):
-    for accepts in (listener({"sasl.oauthbearer.jwks.endpoint.url": keys}), listener(JAAS)):
+    for accepts in (listener(provider(keys)), listener(JAAS)):
         for text in ("WyJhbGciXQ.e30.AAAA", "W1tb" * 5000 + ".e30.", token(CLAIMS | {"exp": float("nan")}), signed(aud=[{}], exp=1e308)):
             assert not accepts(text)
 
@@ -157,7 +170,7 @@ def test_keys_that_cross_the_network_without_tls_cause_a_warning(keys, url, warn
     fetched = token_keys._fetched(keys)
     monkeypatch.setattr(token_keys, "_fetched", lambda url: fetched)
 
-    assert listener({"sasl.oauthbearer.jwks.endpoint.url": url})(signed())
+    assert listener(provider(url))(signed())
 
     warnings = [record for record in caplog.records if record.message == "the JWKS is fetched without TLS"]
     assert ["https:" in record.help for record in warnings] == [True] * warning_count

@@ -208,9 +208,9 @@ def test_new_password_of_admin_reaches_the_node_and_the_users_file(tmp_path):
 def test_jwks_url_lets_the_services_of_a_secured_node_accept_tokens(tmp_path):
     key, unknown = (ECKey.generate_key("P-256", {"kid": "one"}) for _ in range(2))
     (keys := tmp_path / "keys.json").write_text(json.dumps({"keys": [key.as_dict(private=False)]}))
-    claims = {"sub": "ada", "iat": int(time.time()), "exp": int(time.time()) + 3600}
+    claims = {"sub": "ada", "iss": "provider", "iat": int(time.time()), "exp": int(time.time()) + 3600}
     words = f"--data={tmp_path}/data", "--port=0", "--connect-port=0", f"--set=sasl.oauthbearer.jwks.endpoint.url={keys.as_uri()}"
-    with started(tmp_path, "up", "--secure", *words) as url:
+    with started(tmp_path, "up", "--secure", *words, "--set=sasl.oauthbearer.expected.issuer=provider") as url:
         for signer, status in ((key, 200), (unknown, 401)):
             headers = {"Authorization": f"Bearer {jwt.encode({'alg': 'ES256', 'kid': 'one'}, claims, signer)}"}
             assert httpx.get(f"{url}/connectors", headers=headers, trust_env=False, timeout=TIMEOUT_S).status_code == status

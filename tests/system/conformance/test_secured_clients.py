@@ -93,11 +93,12 @@ def ways(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Mapping[str, Way]
     (directory / "keys.json").write_text(json.dumps(KeySet([provider]).as_dict(private=False)))
     (directory / "secret").write_text("a secret")
     now = int(time.time())
-    token = jwt.encode({"alg": "ES256", "kid": "provider"}, {"sub": "alice", "iat": now, "exp": now + 600}, provider)
+    token = jwt.encode({"alg": "ES256", "kid": "provider"}, {"sub": "alice", "iss": "provider", "iat": now, "exp": now + 600}, provider)
     settings = secured_settings(LISTENERS) | {
         "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SASL_SSL:SASL_SSL,SSL:SSL,EXPIRED:SSL,ELSEWHERE:SSL,CONTROLLER:PLAINTEXT",
         "sasl.enabled.mechanisms": "SCRAM-SHA-256,OAUTHBEARER",
         "sasl.oauthbearer.jwks.endpoint.url": (directory / "keys.json").as_uri(),
+        "sasl.oauthbearer.expected.issuer": "provider",
         "ssl.keystore.location": authority.issue().write(directory / "node.pem"),
         "ssl.truststore.location": trusted,
         "listener.name.ssl.ssl.client.auth": "required",

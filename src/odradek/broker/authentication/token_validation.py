@@ -30,7 +30,6 @@ from odradek.config.broker.table import (
     SASL_OAUTHBEARER_SUB_CLAIM_NAME,
     SASL_SERVER_CALLBACK_HANDLER_CLASS,
 )
-from odradek.config.setting import Setting
 from odradek.config.settings import LISTENER_PREFIX, Settings
 from odradek.net.loopback import is_private
 from odradek.security.jaas import parse_login_module
@@ -88,10 +87,14 @@ class TokenValidators:
                 f"Listener {listener_name} has both {SASL_OAUTHBEARER_JWKS_ENDPOINT_URL.name} and {handler}, which checks no signatures; "
                 "remove one of them"
             )
-        if not rules.audiences and not allows_any_audience:
-            self._report_unverified(settings, listener_name, SASL_OAUTHBEARER_EXPECTED_AUDIENCE, SASL_OAUTHBEARER_ALLOW_UNVERIFIED_AUDIENCE)
         if rules.issuer is None and not allows_any_issuer:
-            self._report_unverified(settings, listener_name, SASL_OAUTHBEARER_EXPECTED_ISSUER, SASL_OAUTHBEARER_ALLOW_UNVERIFIED_ISSUER)
+            raise SettingError(
+                f"Listener {listener_name} would accept the tokens of every issuer that shares its keys, such as a provider's other "
+                f"tenants: set {SASL_OAUTHBEARER_EXPECTED_ISSUER.name} to the iss claim of your tokens. "
+                f"If the keys belong to one issuer, you can set {SASL_OAUTHBEARER_ALLOW_UNVERIFIED_ISSUER.name}=true instead"
+            )
+        if not rules.audiences and not allows_any_audience:
+            self._report_missing_audience(settings, listener_name)
         verify = self._verifier(url, settings.of_listener(listener_name, SASL_OAUTHBEARER_JWKS_ENDPOINT_REFRESH_MS, OAUTHBEARER))
         self._report_unencrypted(listener_name, url)
         return lambda: BearerExchange(verify, rules)
@@ -110,11 +113,12 @@ class TokenValidators:
             },
         )
 
-    def _report_unverified(self, settings: Settings, listener_name: str, expected: Setting[object], opt_out: Setting[bool]) -> None:
-        """Warn about a claim that has no expected value, or raise SettingError if `opt_out` is explicitly false.
+    def _report_missing_audience(self, settings: Settings, listener_name: str) -> None:
+        """Warn that only tokens without an audience pass, or raise SettingError if the opt-out is explicitly false.
 
-        Apache Kafka does not start in either case, but released nodes run with such settings.
+        Apache Kafka does not start in either case. A provider without audiences would then need the opt-out, which accepts more tokens.
         """
+        expected, opt_out = SASL_OAUTHBEARER_EXPECTED_AUDIENCE, SASL_OAUTHBEARER_ALLOW_UNVERIFIED_AUDIENCE
         listener_prefix = f"{LISTENER_PREFIX}{listener_name.lower()}."
         prefixes = ("", listener_prefix, f"{listener_prefix}oauthbearer.")
         if any(prefix + opt_out.name in settings.given for prefix in prefixes):

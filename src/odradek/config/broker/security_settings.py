@@ -238,7 +238,7 @@ SASL_OAUTHBEARER_ALLOW_UNVERIFIED_AUDIENCE = boolean(
 SASL_OAUTHBEARER_ALLOW_UNVERIFIED_ISSUER = boolean(
     "sasl.oauthbearer.allow.unverified.issuer",
     False,
-    "Whether a listener may lack an expected issuer without a warning. An explicit false makes the expected issuer mandatory.",
+    "Whether a listener with a JWKS may lack an expected issuer. It then accepts every issuer that signs with those keys.",
 )
 
 SASL_OAUTHBEARER_JWKS_ENDPOINT_URL = optional_string(
