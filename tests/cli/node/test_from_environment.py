@@ -252,6 +252,27 @@ def test_new_storage_is_on_a_volume(read, tmp_path, monkeypatch, base, mounts, d
     assert read(base).properties["log.dirs"] == str(tmp_path / directory)
 
 
+@pytest.mark.parametrize("variable", [None, "KAFKA_LOG_DIRS", "KAFKA_LOG_DIR"])
+@pytest.mark.parametrize("directory", ["var/lib/kafka/data", "var/lib/kafka/data/logs"])
+def test_new_storage_is_rejected_if_the_volume_of_the_image_hides_the_mounted_one(read, tmp_path, monkeypatch, variable, directory):
+    environment = APACHE | ({variable: str(tmp_path / directory)} if variable else {})
+    volumes = [tmp_path / "var/lib/kafka", tmp_path / "var/lib/kafka/data"]
+    monkeypatch.setattr(Path, "is_mount", lambda path: path in volumes)
+
+    with pytest.raises(SettingError, match=r"mount it at \S+/var/lib/kafka/data instead"):
+        read(environment)
+
+    assert read(APACHE, KAFKA_LOG_DIRS=str(tmp_path / "var/lib/kafka/logs"))
+    mount(tmp_path, f"{directory if variable else 'var/lib/kafka/data'}/meta.properties", "")
+    assert read(environment)
+
+
+def test_volume_above_the_data_directory_is_used_if_the_runtime_has_not_created_that_of_the_image(read, tmp_path, monkeypatch):
+    monkeypatch.setattr(Path, "is_mount", lambda path: path == tmp_path / "var/lib/kafka")
+
+    assert read(APACHE).properties["log.dirs"] == str(tmp_path / "var/lib/kafka/data")
+
+
 @pytest.mark.parametrize(
     ("base", "directory"), [({}, "opt/bitnami/kafka/config"), (BITNAMI, "opt/bitnami/kafka/config"), (BITNAMI, "mnt/shared/config")]
 )

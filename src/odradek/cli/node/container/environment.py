@@ -75,6 +75,7 @@ def read_environment(environment: Mapping[str, str], root: Path, file: Path | No
         _check_ignored_directories(root, properties["log.dir"], "log.dir", "log.dirs")
     elif node.image_ignores_log_dirs and "log.dirs" not in overrides:
         _check_ignored_directories(root, properties["log.dirs"], f"log.dirs in {node.file.name}", "KAFKA_CFG_LOG_DIRS")
+    _check_hidden_volume(root, properties.get("log.dirs") or properties["log.dir"])
     return node
 
 
@@ -113,6 +114,20 @@ def _check_ignored_directories(root: Path, value: str, setting: str, instead: st
     for default in (root / DATA_DIRECTORY, root / bitnami.DATA_DIRECTORY):
         if path_exists(default / META_PROPERTIES) or (not has_volume and _is_on_volume(root, default)):
             raise SettingError(f"{setting} is set, but some images ignore it and store data in {default}; set {instead} instead")
+
+
+def _check_hidden_volume(root: Path, log_directories: str) -> None:
+    """The image's anonymous volume covers part of a volume that is mounted above it. A later container would get an empty one."""
+    image_volume = root / DATA_DIRECTORY
+    if not (image_volume.is_mount() and image_volume.parent.is_mount()):
+        return
+    for name in log_directories.split(","):
+        directory = Path(name.strip())
+        if directory.is_relative_to(image_volume) and not path_exists(directory / META_PROPERTIES):
+            raise SettingError(
+                f"the volume at {image_volume.parent} would not receive the data, because {image_volume} is a separate volume, "
+                f"which the image declares; mount it at {image_volume} instead"
+            )
 
 
 def _is_on_volume(root: Path, path: Path) -> bool:
