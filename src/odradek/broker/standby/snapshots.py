@@ -284,6 +284,7 @@ class Snapshots:
         except RequestRefused:
             self._skips_voters_until_ms = now_ms + VOTERS_SKIPPED_MS
             return []
+        # In a rolling upgrade, a broker of 0.7.0 responds without its view.
         return [QuorumView.from_json(report["quorum"]) for report in reports if "quorum" in report]
 
     def _encode(self, image: MetadataImage) -> EncodedMetadata:
