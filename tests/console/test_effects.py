@@ -88,6 +88,19 @@ def test_compacted_topic_asks_before_retention_applies_and_explains_truncation(k
         assert ['data-open="truncate"' in session.client.get(f"topic/{topic}/{tab}").text for topic in ("prices", "plain")] == [False, True]
 
 
+@pytest.mark.parametrize("tab", ["configuration", "validation"])
+def test_page_of_settings_reads_them_once(kafka, session, tab):
+    write(kafka.bootstrap, tab, [])
+
+    def reads_twice():
+        with kafka.faults.delay("DescribeConfigs", 0, times=2) as fault:
+            session.client.get(f"topic/{tab}/{tab}").raise_for_status()
+            return fault.is_over
+
+    # The console's background sample can add a request to one visit.
+    assert not all(reads_twice() for _ in range(3))
+
+
 def test_truncation_keeps_the_records_that_arrive_after_its_effect(kafka, session):
     write(kafka.bootstrap, "arriving", ["a", "b"])
     effect = session.post("topic/arriving/truncate")

@@ -13,6 +13,7 @@ from starlette.responses import Response
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
 from odradek.client import AclOperation, BrokerError, TopicPartition
+from odradek.client.admin.core.topic_calls import TopicSetting
 from odradek.client.connection.core.cluster import NO_LEADER, TopicDescription
 from odradek.client.dead_letters.retention import visible_settings
 from odradek.config.topic.settings import KEY_SCHEMA_VALIDATION, VALUE_SCHEMA_VALIDATION
@@ -113,12 +114,22 @@ async def compacted_policy(page: Page, topic_name: str) -> str | None:
     """The topic's cleanup policy if it forbids truncation. None if it allows that, or if the user may not read it."""
     settings = await optional(visible_settings(page.admin, topic_name)) or {}
     policy = settings.get(POLICY)
-    return policy if policy and "delete" not in policy else None
+    return None if _allows_truncation(policy) else policy
 
 
-async def render_topic_page(page: Page, template: str, topic: TopicDescription, **values: Any) -> Response:
-    """Render a template that extends topics/topic.html."""
-    return page.render(template, topic=topic, can_truncate=await compacted_policy(page, topic.name) is None, **values)
+def _allows_truncation(policy: str | None) -> bool:
+    return not policy or "delete" in policy
+
+
+def _policy_in(settings: Mapping[str, TopicSetting]) -> str | None:
+    return settings[POLICY].value if POLICY in settings else None
+
+
+async def render_topic_page(page: Page, template: str, topic: TopicDescription, policy: str | None = None, **values: Any) -> Response:
+    """Render a template that extends topics/topic.html. A page that has read the topic's settings passes its cleanup policy."""
+    if policy is None:
+        policy = await compacted_policy(page, topic.name)
+    return page.render(template, topic=topic, can_truncate=_allows_truncation(policy), **values)
 
 
 async def offsets_at(page: Page, partitions: Sequence[TopicPartition], timestamp_ms: int) -> Mapping[TopicPartition, int]:
@@ -159,7 +170,7 @@ async def configuration(page: Page) -> Response:
         (name, one, TOPIC_SETTINGS[name].doc if name in TOPIC_SETTINGS else "")
         for name, one in sorted(settings.items(), key=lambda item: (not item[1].is_own, item[0]))
     ]
-    return await render_topic_page(page, "topics/configuration.html", topic, settings=rows)
+    return await render_topic_page(page, "topics/configuration.html", topic, _policy_in(settings), settings=rows)
 
 
 @routes.get("/topic/{topic}/validation")
@@ -178,6 +189,7 @@ async def validation(page: Page) -> Response:
         page,
         "topics/validation.html",
         topic,
+        _policy_in(described),
         settings=values,
         is_enabled=is_enabled,
         reports=reports,
