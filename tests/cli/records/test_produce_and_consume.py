@@ -14,6 +14,7 @@ from odradek.cli.common import target_topic as written_topic
 from odradek.cli.main import main
 from odradek.cli.problems import ExitCode
 from odradek.cli.records.input_progress import InputProgress
+from odradek.client.producer.core.partitioner import partition_of_key
 from odradek.testing import Kafka
 from tests.support.node_in_process import NodeInProcess
 
@@ -138,6 +139,23 @@ def test_printed_records_can_be_written_again(odradek: Shell, tmp_path: Path) ->
     }
     printed.write_text('{"order": 1}\n')
     assert "line 1: is not a printed record" in odradek("produce", "again", str(printed), "--format", "records", code=2)[1]
+
+
+@pytest.mark.parametrize(("partition_count", "expected"), [(3, [0, 1, 2, 1]), (2, [0, 1, 0, 1])])
+def test_printed_records_without_a_key_keep_their_partitions(
+    odradek: Shell, tmp_path: Path, partition_count: int, expected: list[int]
+) -> None:
+    topic, printed = f"restored-{partition_count}", tmp_path / "printed"
+    odradek("topic", "create", topic, "--partitions", str(partition_count))
+    key_partition = partition_of_key(b"anna", partition_count)
+    records = [{"partition": partition, "value": str(number)} for number, partition in enumerate([0, 1, 2, 1])]
+    records.append({"partition": key_partition + 1, "key": "anna", "value": "4"})
+    printed.write_text("\n".join(map(json.dumps, records)))
+
+    odradek("produce", topic, str(printed), "--format", "records")
+
+    lines = sorted(odradek("consume", topic, "-e", "-f", "%s %p\n")[0].splitlines())
+    assert [int(line.split()[1]) for line in lines] == [*expected, key_partition]
 
 
 def test_last_records_are_asked_for_as_with_tail(odradek: Shell, tmp_path: Path) -> None:

@@ -62,6 +62,7 @@ class RecordWriting:
         self._delimiter = options.key_delimiter
         self._line, self._source = status_line(), InputProgress()
         self._count = 0
+        self._partition_count: int | None = None
         self._retention_warning: str | None = None
         self._error: ClientError | None = None
         # The block being sent, its file, and the number of lines before it in that file.
@@ -137,6 +138,8 @@ class RecordWriting:
         under_way: list[Delivery] = []
         async for records in ReadAhead(self._records(), RECORDS_AHEAD, _weight):
             for record in records:
+                if record.partition is not None and self._partition_count is None:
+                    self._partition_count = await self._producer.partitions(self._options.topic)
                 delivery = self._send(record)
                 while delivery is None:
                     await self._producer.wait_for_buffer_space()
@@ -180,12 +183,24 @@ class RecordWriting:
                 options.topic,
                 value,
                 key=key,
-                partition=options.partition,
+                partition=self._partition_of(record, key),
                 headers=named,
                 timestamp_ms=time_ms,
             )
         except BufferFull:
             return None
+
+    def _partition_of(self, record: InputRecord, key: bytes | None) -> int | None:
+        """Exported records without a key stay together, which keeps their order. Returns None to let the producer choose.
+
+        A key always decides, because an export does not show its topic's partition count or partitioner. The exported partition could
+        differ from the one that the key's later records get.
+        """
+        chosen: int | None = self._options.partition
+        if chosen is not None or key is not None or record.partition is None:
+            return chosen
+        assert self._partition_count is not None
+        return record.partition % self._partition_count
 
     def _timestamp_ms(self, record: InputRecord) -> int | None:
         if not (text := (field_of(record, self._options.time_from) or b"").decode()):

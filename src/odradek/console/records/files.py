@@ -93,11 +93,9 @@ def detected_format(text: str, file_name: str) -> str:
 
 
 def _exported_json_records(data: bytes) -> Iterator[NewRecord]:
-    """Raises InvalidInput. The reader of printed records omits the partition, so each line is also read as plain JSON."""
-    records, lines = (records_in(io.BytesIO(data), "The file", file_format) for file_format in (RECORDS, JSON))
-    for record, line in zip(records, lines, strict=True):
-        partition = line.fields.get("partition")
-        yield NewRecord(record.key, record.value, record.headers, record.timestamp_ms, partition if type(partition) is int else None)
+    """Raises InvalidInput."""
+    for record in records_in(io.BytesIO(data), "The file", RECORDS):
+        yield NewRecord(record.key, record.value, record.headers, record.timestamp_ms, record.partition)
 
 
 def _exported_csv_records(text: str) -> Iterator[NewRecord]:

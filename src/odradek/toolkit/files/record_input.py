@@ -111,6 +111,7 @@ def _printed_record(printed: Any, line: bytes, name: str, number: int) -> InputR
     if not isinstance(printed, dict) or not {"value", "payload"} & set(printed):
         raise invalid_line(name, number, "is not a printed record", remedy)
     timestamp_ms = printed.get("timestamp", printed.get("ts"))
+    partition = printed.get("partition")
     try:
         return InputRecord(
             printed_value(printed, line),
@@ -118,6 +119,7 @@ def _printed_record(printed: Any, line: bytes, name: str, number: int) -> InputR
             printed.get("value"),
             headers=printed_headers(printed),
             timestamp_ms=timestamp_ms if type(timestamp_ms) is int and 0 <= timestamp_ms < 2**63 else None,
+            partition=partition if type(partition) is int and partition >= 0 else None,
         )
     except ValueError as error:
         raise invalid_line(name, number, f"is not a valid printed record: {error}", remedy) from error
