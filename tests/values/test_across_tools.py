@@ -178,10 +178,20 @@ def test_export_fails_when_the_registry_denies_access():
         RegisteredValues(RegistryClient(server.url)).as_json("denied", raw(b"\0\0\0\0\1\2"))
 
 
-def test_produce_warns_once_when_it_skips_a_registered_schema(registry):
-    registry.register("warned-value", Schema(record(id="int")))
-    assert run("produce warned", '{"id": 1}\n{"id": 2}\n').err.count("warned-value has a registered schema") == 1
-    assert "warning" not in run("produce warned --values text", "{}\n").err + run("produce unregistered", "{}\n").err
+def test_produce_rejects_a_record_that_lacks_its_registered_schema(registry):
+    registry.register("guarded-value", Schema(record(id="int")))
+    registry.register("guarded-key", Schema('"string"'))
+
+    for options, remedy in (("", "--values schema"), ("--values schema -k anna", "--keys schema")):
+        rejected = run_line(f"odradek produce guarded {options}", b'{"id": 1}\n')
+        assert (rejected.code, remedy in rejected.err) == (2, True)
+    run("produce guarded --values schema", '{"id": 2}\n')
+    saved = run("consume guarded -e -o json --decode none").out
+    run("produce guarded --format records", saved)
+    run("produce guarded --values text", "{}\n")
+    run("produce unregistered", "{}\n")
+
+    assert [value for _, value in consumed("guarded", "")] == [{"id": 2}, {"id": 2}, {}]
 
 
 def test_commands_write_and_read_primitive_formats(registry):

@@ -113,7 +113,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _encoders(options: argparse.Namespace) -> tuple[Encoder | None, Encoder | None]:
-    """Return the encoders of keys and values. A registry in the context does not enable schemas, but causes a warning."""
+    """Return the encoders of keys and values. A registry in the context does not enable schemas, but rejects records that lack theirs."""
     names_schema = options.schema or options.message or options.subject
     values = options.values or ("schema" if names_schema or options.registry or options.schema_in_header else None)
     keys = options.keys or ("schema" if options.key_message else None)

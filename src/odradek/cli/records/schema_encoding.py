@@ -33,7 +33,7 @@ def encoder_of(options: argparse.Namespace, form: str | None, *, is_key: bool) -
     """`form` is the value of `--keys` or `--values`. Raises CommandFailed."""
     subject = f"{options.topic}-key" if is_key else options.subject or f"{options.topic}-value"
     if form is None:
-        return _warning(options, subject, is_key=is_key)
+        return _schema_guard(options, subject, is_key=is_key)
     if form != "schema":
         return None if form == "text" else lambda data, record, headers: primitive_bytes(form, data)
     writer = _writer(options, subject, is_key=is_key)
@@ -90,26 +90,25 @@ def _parquet_schema(options: argparse.Namespace) -> Schema | None:
     return None if columns is None else avro_schema_of(columns)
 
 
-def _warning(options: argparse.Namespace, subject: str, *, is_key: bool) -> Encoder | None:
-    """If the subject exists, return an encoder that changes nothing, and warns at the first record without a schema id."""
-    is_pending, parts = False, "keys" if is_key else "values"
+def _schema_guard(options: argparse.Namespace, subject: str, *, is_key: bool) -> Encoder | None:
+    """If the subject exists, return an encoder that changes nothing, and raises CommandFailed at a record without a schema id."""
+    has_schema = False
+    part = "key" if is_key else "value"
     # Plain records do not depend on the registry, so its failures must not stop them.
     with suppress(RegistryError, CommandFailed):
         registry = registry_of(options, is_optional=True)
-        is_pending = registry is not None and latest_schema(registry, subject) is not None
+        has_schema = registry is not None and latest_schema(registry, subject) is not None
 
     def check(data: bytes, record: InputRecord, headers: list[Header]) -> bytes:
-        nonlocal is_pending
-        if is_pending and find_frame(data, headers, is_key=is_key) is None:
-            is_pending = False
-            print(
-                f"warning: {subject} has a registered schema, but these {parts} are written without it, so its consumers will fail; "
-                f"use --{parts} schema, or --{parts} text if this is intended",
-                file=sys.stderr,
+        if find_frame(data, headers, is_key=is_key) is None:
+            raise CommandFailed(
+                f"{subject} has a registered schema, so its consumers would fail on a {part} without one",
+                help_line=f"add --{part}s schema, or --{part}s text if this is intended",
+                code=ExitCode.WRONG_USAGE,
             )
         return data
 
-    return check if is_pending else None
+    return check if has_schema else None
 
 
 def _with_all_digits(record: InputRecord) -> Any:
