@@ -93,6 +93,29 @@ def values(kafka, topic):
     return [record.value.decode() for record in kafka.topic(topic).records()]
 
 
+def test_status_counts_the_open_dead_letters_of_each_group_in_a_chosen_dlq(capsys):
+    with Kafka() as kafka:
+
+        def queues():
+            main(["status", "--timeout", "60s", "-o", "json", "-b", kafka.bootstrap])
+            line = json.loads(capsys.readouterr().out.splitlines()[-1])["parts"]["queues"]
+            return line["summary"], [problem["title"] for problem in line["problems"]]
+
+        kafka.topic("errors").send("not a dead letter")
+        assert queues() == ("none", [])
+
+        write_dead_letters(kafka, "mailer", [KeyError("to")] * 2, topic="failed")
+        write_dead_letters(kafka, "printer", [KeyError("ink")], topic="failed")
+        of_printer = "The DLQ failed has 1 dead letter of the group printer"
+        assert queues() == ("3 dead letters in 1 DLQ", ["The DLQ failed has 2 dead letters of the group mailer", of_printer])
+
+        assert main(["dlq", "discard", "failed", "--owner", "mailer", "--all", "--yes", "-b", kafka.bootstrap]) == 0
+        assert queues() == ("1 dead letter in 1 DLQ", [of_printer])
+
+        with kafka.faults.fail("Fetch", ErrorCode.UNKNOWN_SERVER_ERROR):
+            assert queues() == ("the search for dead letters did not finish", [])
+
+
 def test_dead_letters_of_a_real_worker_are_counted_retried_discarded_and_purged(cluster, odradek):
     for value in ("{}", "not JSON", '{"id": 1}', '{"amount": 3}'):
         cluster.topic("payments").send(value, key="anna", headers={"trace": "7"})

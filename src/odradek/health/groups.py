@@ -13,7 +13,7 @@ from odradek.base.name_lists import counted
 from odradek.health.group_names import group_label, query_id, restart_advice
 from odradek.health.history import History
 from odradek.health.readings import Readings
-from odradek.health.sample import Sample, sample_groups
+from odradek.health.sample import Sample
 from odradek.health.unread_records import deleted_record_problems
 from odradek.health.verdict import Level, Line, Problem
 
@@ -26,10 +26,8 @@ async def check_groups(readings: Readings, line: Line) -> None:
     if await readings.is_read_only():
         line.set(Level.ABSENT, "no coordinators until this cluster is promoted")
         return
-    sample = readings.sample
-    if sample is None:
-        _, cluster = await readings.metadata()
-        sample = await sample_groups(readings.admin, cluster, readings.now_ms)
+    sample = await readings.group_sample()
+    if readings.sample is None:
         readings.history.add(sample)
     if not sample.are_groups_known:
         line.set(Level.UNKNOWN, "the groups could not be read")

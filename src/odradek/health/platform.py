@@ -1,6 +1,6 @@
 """Checks every part of a platform concurrently, and returns one verdict by a deadline, whichever part is down or frozen.
 
-    verdict = await Platform(admin).check(locators)
+    verdict = await platform.check(locators)
     verdict.headline         # "The cluster is degraded: 1 problem"
 
 The checks collect what the brokers and services report about themselves, with the permissions of `admin`'s user. A check that fails or
@@ -21,6 +21,7 @@ from odradek.health.connectors import check_connectors
 from odradek.health.groups import check_groups
 from odradek.health.history import History
 from odradek.health.nodes import check_nodes
+from odradek.health.queue_finder import QueueFinder
 from odradek.health.queues import check_queues
 from odradek.health.readings import Locator, Readings
 from odradek.health.relations import check_sinks, check_sources, check_views
@@ -51,18 +52,27 @@ TIMEOUT_MS_DEFAULT: Final = 1_300
 
 @final
 class Platform:
-    """Repeated checks of one instance also find the lags that grow. `history` is for a caller that takes its own samples."""
+    """Repeated checks of one instance also find the lags that grow. `history` is for a caller that takes its own samples.
+
+    The search for dead letters outlasts a check, so call `close` at the end.
+    """
 
     def __init__(self, admin: AdminClient, history: History | None = None) -> None:
         self._admin = admin
         self._history = history or History()
         self._reports_role = True
+        self.queue_finder = QueueFinder()
+
+    async def close(self) -> None:
+        await self.queue_finder.close()
 
     async def check(
         self, locators: Sequence[tuple[ServiceKind, Locator]], timeout_ms: int = TIMEOUT_MS_DEFAULT, sample: Sample | None = None
     ) -> Verdict:
         timeout_s = timeout_ms / 1_000
-        readings = Readings(self._admin, locators, self._role, self._history, sample, timeout_s=timeout_s, now_ms=wall_clock_ms())
+        readings = Readings(
+            self._admin, locators, self._role, self._history, self.queue_finder, sample, timeout_s=timeout_s, now_ms=wall_clock_ms()
+        )
         lines = [Line(name) for name in CHECKS]
         try:
             async with asyncio.TaskGroup() as checks:

@@ -1,6 +1,7 @@
-"""The line of the work queues: the open jobs in the automatic DLQs of share groups, and the jobs that retention has deleted.
+"""The line of the work queues: the open records in the DLQs of workers and share groups, and the jobs that retention has deleted.
 
-Only one group writes to such a DLQ, so its open jobs are counted from offsets, without reading a record.
+Only one group writes to an automatic DLQ, so its open jobs are counted from offsets, without reading a record. Groups can share any other
+DLQ, so its records must be read. That can take longer than a check, and finds only warnings, so an unfinished search fails no check.
 """
 
 from __future__ import annotations
@@ -14,13 +15,14 @@ from odradek.base.name_lists import counted
 from odradek.base.share_dlq_names import GROUP_SUFFIX, group_part, group_part_of, is_share_dlq
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.group_description import SHARE
-from odradek.client.connection.core.cluster import TopicDescription
+from odradek.client.connection.core.cluster import Cluster, TopicDescription
 from odradek.client.consumer.core.skipped_records import REPORTED_MS
 from odradek.client.dead_letters.core.letter import Owner, OwnerKind
 from odradek.client.dead_letters.core.queue import Queue
 from odradek.client.errors import BrokerError
 from odradek.health.readings import Readings
 from odradek.health.verdict import Level, Line, Problem
+from odradek.toolkit.dead_letters.discovery import likely_topics
 from odradek.toolkit.dead_letters.resolution import read_queue
 
 
@@ -28,24 +30,67 @@ async def check_queues(readings: Readings, line: Line) -> None:
     if await readings.is_read_only():
         line.set(Level.ABSENT, "no coordinators until this cluster is promoted")
         return
-    admin = readings.admin
     _, cluster = await readings.metadata()
+    summaries = [await _check_share_groups(readings, cluster, line), await _check_other_dlqs(readings, cluster, line)]
+    if any(summaries):
+        line.summary = ", ".join(filter(None, summaries))
+    else:
+        line.set(Level.ABSENT, "none")
+
+
+async def _check_share_groups(readings: Readings, cluster: Cluster, line: Line) -> str | None:
+    """Add the problems to the line, and return a summary if there is a share group or an automatic DLQ."""
+    admin = readings.admin
     groups = await admin.list_groups() if readings.sample is None else [group.listing for group in readings.sample.groups.values()]
     share_ids = [group.group_id for group in groups if group.type == SHARE]
     dlqs = [cluster.topics[name] for name in sorted(filter(is_share_dlq, cluster.topics))]
     if not share_ids and not dlqs:
-        line.set(Level.ABSENT, "none")
-        return
+        return None
     counts, gap_problems = await asyncio.gather(
         _open_counts(admin, dlqs, [group.group_id for group in groups], readings.timeout_s),
         _gap_problems(admin, share_ids, readings.now_ms),
     )
-    line.summary = f"{counted(len(share_ids), 'share group')}, {counted(sum(counts.values()), 'open job')} in automatic DLQs"
     line.problems += gap_problems
     for name, count in counts.items():
         if count:
-            detail = "Fix the cause, and then retry or discard them."
-            line.problems.append(Problem(Level.WARNING, f"The DLQ {name} has {counted(count, 'open job')}", detail, ("dlq", "show", name)))
+            line.problems.append(_dlq_problem(name, counted(count, "open job")))
+    return f"{counted(len(share_ids), 'share group')}, {counted(sum(counts.values()), 'open job')} in automatic DLQs"
+
+
+async def _check_other_dlqs(readings: Readings, cluster: Cluster, line: Line) -> str | None:
+    """Add the problems to the line, and return a summary if a group has such a DLQ or the search is unfinished."""
+    if all(map(is_share_dlq, likely_topics(cluster.topics))):
+        return None
+    is_complete = await readings.optional(_search(readings))
+    queues = [queue for queue in readings.queue_finder.found if not is_share_dlq(queue.topic)]
+    for queue in queues:
+        if queue.waiting:
+            amount = _dead_letters(queue.waiting, is_partial=queue.is_partial)
+            line.problems.append(_dlq_problem(queue.topic, f"{amount} of the group {queue.group_id}"))
+    if not queues:
+        return None if is_complete else "the search for dead letters did not finish"
+    is_partial = not is_complete or any(queue.is_partial for queue in queues)
+    total = _dead_letters(sum(queue.waiting for queue in queues), is_partial=is_partial)
+    return f"{total} in {counted(len({queue.topic for queue in queues}), 'DLQ')}"
+
+
+async def _search(readings: Readings) -> bool:
+    return await readings.queue_finder.search(readings.admin, await readings.group_sample())
+
+
+def _dead_letters(count: int, *, is_partial: bool) -> str:
+    text = counted(count, "dead letter")
+    return f"at least {text}" if is_partial else text
+
+
+def _dlq_problem(topic: str, contents: str) -> Problem:
+    detail = "Fix the cause, and then retry or discard them."
+    return Problem(Level.WARNING, f"The DLQ {topic} has {contents}", detail, show_command(topic))
+
+
+def show_command(dlq_topic: str) -> tuple[str, ...]:
+    """The command of every problem that reports the open records of this DLQ."""
+    return ("dlq", "show", dlq_topic)
 
 
 async def _open_counts(

@@ -17,7 +17,8 @@ from odradek.client.admin.consistent_view import agreeing_view
 from odradek.client.admin.core.cluster_calls import ClusterListing
 from odradek.client.connection.core.cluster import Cluster
 from odradek.health.history import History
-from odradek.health.sample import Sample
+from odradek.health.queue_finder import QueueFinder
+from odradek.health.sample import Sample, sample_groups
 from odradek.health.servers import Service, ServiceKind
 from odradek.protocol.standby import StandbyStatus
 from odradek.services.cluster_permissions import allows_on_cluster
@@ -40,6 +41,7 @@ class Readings:
         locators: Sequence[tuple[ServiceKind, Locator]],
         read_role: Callable[[], Coroutine[Any, Any, StandbyStatus | None]],
         history: History,
+        queue_finder: QueueFinder,
         sample: Sample | None,
         *,
         timeout_s: float,
@@ -48,6 +50,7 @@ class Readings:
         self.admin = admin
         self.locators = locators
         self.history = history
+        self.queue_finder = queue_finder
         self.sample = sample
         self.timeout_s = timeout_s
         self.now_ms = now_ms
@@ -79,6 +82,13 @@ class Readings:
         if self.sample is not None and self.sample.listing is not None:
             return self.sample.listing, self.sample.cluster
         return await self.once("metadata", lambda: agreeing_view(self.admin, None))
+
+    async def group_sample(self) -> Sample:
+        """A sample that has at least the topics and the groups. Raises ClientError."""
+        if self.sample is not None:
+            return self.sample
+        _, cluster = await self.metadata()
+        return await self.once("groups", lambda: sample_groups(self.admin, cluster, self.now_ms))
 
     async def may(self, operation: AclOperation) -> bool:
         """Whether the user may do this with the cluster. A request that is denied would add to the audit log at every refresh."""

@@ -49,8 +49,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    async def show(admin: AdminClient) -> int:
+    async def check(admin: AdminClient) -> int:
         platform = Platform(admin)
+        try:
+            return await show(admin, platform)
+        finally:
+            await platform.close()
+
+    async def show(admin: AdminClient, platform: Platform) -> int:
         while True:
             verdict = await platform.check(service_locators(options.bootstrap, options.context_settings), options.timeout)
             await _add_stalled_disks(verdict, admin)
@@ -61,7 +67,7 @@ def run(options: argparse.Namespace) -> int:
                 return _EXIT_CODES.get(verdict.level, ExitCode.DONE)
             await sleep(options.watch / 1_000)
 
-    return on_cluster(options, show)
+    return on_cluster(options, check)
 
 
 async def _add_stalled_disks(verdict: Verdict, admin: AdminClient) -> None:

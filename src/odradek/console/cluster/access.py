@@ -25,7 +25,6 @@ from odradek.console.cluster.monitor import Monitor
 from odradek.console.cluster.services import Service
 from odradek.console.cluster.shown_plans import ShownPlans
 from odradek.console.cluster.status import service_locators
-from odradek.console.dead_letters.finder import QueueFinder
 from odradek.console.flow.steps import GroupSteps
 from odradek.console.flow.watcher import Watcher
 from odradek.console.http.streaming import Download, Mailbox
@@ -70,7 +69,6 @@ class Access:
         # By the title and URL of the service.
         self.watchers: dict[tuple[str, str], Watcher] = {}
         self.group_steps = GroupSteps()
-        self.dead_letters = QueueFinder()
         self.plans = ShownPlans()
         self.drafts = Drafts()
         # By their ids. The limit of streams bounds both.
@@ -108,10 +106,11 @@ class Access:
             self.patient_admin = AdminClient(self.admin.requester, CHANGE_TIMEOUT_S)
             self.monitor = Monitor(self.admin, is_always_sampled=is_always_sampled)
             self._platform = Platform(self.admin, self.monitor.history)
+            self.dead_letters = self._platform.queue_finder
             opened.set()
             async with self.monitor:
                 await self.closed.wait()
-            await self.dead_letters.close()
+            await self._platform.close()
             if self.job is not None:
                 await self.job.stop()
         await asyncio.gather(*(one.close() for one in self.watchers.values()))

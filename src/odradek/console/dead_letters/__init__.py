@@ -1,1 +1,1 @@
-"""What the console remembers about dead letters between requests. `client/dead_letters` decides which of them are open."""
+"""The dead letters that the console lists. `client/dead_letters` decides which of them are open."""

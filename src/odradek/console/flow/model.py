@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final, NamedTuple, final
 
-from odradek.console.dead_letters.finder import GroupQueue
+from odradek.health.queue_finder import GroupQueue
 
 DLQ: Final = "Dead letter queue"
 LATE_RECORDS: Final = "Late records"

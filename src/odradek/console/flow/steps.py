@@ -8,10 +8,10 @@ from dataclasses import replace
 from typing import Final, final
 
 from odradek.client.admin.core.group_description import SHARE
-from odradek.console.dead_letters.finder import GroupQueue
 from odradek.console.flow.model import DLQ, Drop, Kind, Step
 from odradek.console.view.formats import counted
 from odradek.health.group_names import is_internal_topic, query_id
+from odradek.health.queue_finder import GroupQueue
 from odradek.health.sample import GroupSample
 
 _ADD_INSTANCES: Final = "Run each instance with --listen PORT, and pass --streams URL to odradek up or odradek console."

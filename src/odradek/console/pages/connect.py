@@ -24,7 +24,6 @@ from odradek.config.redaction import HIDDEN, redacted_config, redacted_text, sec
 from odradek.console.cluster.connector_secrets import password_settings
 from odradek.console.cluster.services import Service
 from odradek.console.cluster.visibility import limited_view
-from odradek.console.dead_letters.counter import COUNT_WAIT_S
 from odradek.console.errors import Failure
 from odradek.console.http.effects import Effect, fingerprint, require_unchanged
 from odradek.console.http.page import Change, Page, Routes, command_line, option
@@ -33,6 +32,7 @@ from odradek.console.redaction import hiding, redacted_value
 from odradek.console.view.formats import as_text, counted
 from odradek.health.sql_connectors import sql_deletion_warning, sql_noun
 from odradek.sql.language.syntax.sql_names import sql_name
+from odradek.toolkit.dead_letters.counter import COUNT_WAIT_S
 from odradek.web.clients.connect import kept_slot_warning
 
 routes: Final = Routes()

@@ -16,7 +16,6 @@ from odradek.client.dead_letters.core.letter import DeadLetter, OwnerKind
 from odradek.client.dead_letters.core.retry_route import GroupTopics, RetryRoute
 from odradek.client.dead_letters.retention import read_expiry, visible_settings
 from odradek.console.dead_letters.backlog import LETTER_BYTES_MAX, Backlog, read_backlog
-from odradek.console.dead_letters.counter import COUNT_WAIT_S
 from odradek.console.errors import Failure
 from odradek.console.http.effects import Effect
 from odradek.console.http.page import Change, Page, Routes, command_line
@@ -26,6 +25,7 @@ from odradek.console.redaction import redacted_value
 from odradek.console.view.formats import counted
 from odradek.health.group_names import group_label
 from odradek.health.sample import Sample
+from odradek.toolkit.dead_letters.counter import COUNT_WAIT_S
 from odradek.toolkit.dead_letters.requeuing import Requeuer
 from odradek.toolkit.dead_letters.resending import Resender, reject_followed_tables
 from odradek.toolkit.dead_letters.resolution import read_queue, state_group, store_queue

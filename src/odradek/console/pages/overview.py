@@ -21,6 +21,7 @@ from odradek.console.http.page import Page, Routes, command_line
 from odradek.console.pages.topics import may_create_topics
 from odradek.console.view.charts import line_chart
 from odradek.health.nodes import down_broker_ids
+from odradek.health.queues import show_command
 from odradek.health.sample import Sample
 from odradek.health.verdict import Problem
 
@@ -28,6 +29,7 @@ routes: Final = Routes()
 
 BUSIEST_MAX: Final = 5
 PROBLEMS_SHOWN_MAX: Final = 8
+QUEUES_SHOWN_MAX: Final = 8
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -48,7 +50,10 @@ async def overview(page: Page) -> Response:
     # The services of a read-only cluster are passive, which is not a problem.
     reading = asyncio.sleep(0, Flow([], [])) if sample.is_read_only else read_flow(page.access, sample, page.panel_wait_s)
     flow, verdict = await asyncio.gather(reading, page.access.verdict(sample))
-    problems = verdict.problems
+    queues = [queue for step in flow.steps for queue in step.dead_letters]
+    # These queues get a button instead of a command.
+    replaced_commands = [show_command(queue.topic) for queue in queues[:QUEUES_SHOWN_MAX]]
+    problems = [problem for problem in verdict.problems if problem.command not in replaced_commands]
     reported = {problem.subject for problem in problems}
     rates, sizes = history.rate_by_topic, sample.size_by_topic
     names = topics.keys() - platform_topics(sample)
@@ -64,6 +69,8 @@ async def overview(page: Page) -> Response:
         # The verdict has the services that do not respond.
         flow_failures=[failure for failure in flow.failures if not any(failure.title == problem.title for problem in problems)],
         flow=flow,
+        queues=queues[:QUEUES_SHOWN_MAX],
+        omitted_queue_count=max(0, len(queues) - QUEUES_SHOWN_MAX),
         troubled=[one for one in flow.steps if one.has_recent_drops or ((one.failure or one.warning) and one.name not in reported)],
         brokers=broker_rows(sample),
         topic_count=len(names),

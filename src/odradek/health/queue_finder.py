@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import aclosing, suppress
+from contextlib import aclosing
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, final
 
@@ -14,8 +14,8 @@ from odradek.client.connection.core.cluster import TopicDescription
 from odradek.client.consumer.core.reading_plan import OffsetRange
 from odradek.client.dead_letters.core.letter import Owner, OwnerKind
 from odradek.client.dead_letters.core.queue import Queue
-from odradek.console.dead_letters.counter import QueueCounter
 from odradek.health.sample import Sample
+from odradek.toolkit.dead_letters.counter import QueueCounter
 from odradek.toolkit.dead_letters.discovery import likely_topics, newest_ranges, readable_topics
 from odradek.toolkit.dead_letters.reading import read_pages, stored_ranges
 from odradek.toolkit.dead_letters.resolution import read_queue, state_group
@@ -27,7 +27,7 @@ WAIT_S: Final = 0.5
 
 
 class GroupQueue(NamedTuple):
-    """A group's DLQ topic. `waiting` counts what the console can retry. With `is_partial`, the count is still running."""
+    """A group's DLQ topic. `waiting` counts its open records. With `is_partial`, the count is still running."""
 
     group_id: str
     topic: str
@@ -50,16 +50,24 @@ class QueueFinder:
         self.counter = QueueCounter()
         self._queues: dict[str, list[GroupQueue]] = {}
         self._searched: dict[str, _SearchedTopic] = {}
-        self._search: asyncio.Task[None] | None = None
+        self._search: asyncio.Task[bool] | None = None
 
-    async def queues(self, admin: AdminClient, sample: Sample) -> list[GroupQueue]:
+    @property
+    def found(self) -> list[GroupQueue]:
+        """The latest result for each topic."""
+        return [queue for queues in self._queues.values() for queue in queues]
+
+    async def search(self, admin: AdminClient, sample: Sample, wait_s: float | None = None) -> bool:
+        """Update `found`, and return whether every topic was read in time. The search continues after `wait_s` or a cancellation."""
         if self._search is None or self._search.done():
             self._search = asyncio.create_task(self._search_all(admin, sample), name="dead-letter search")
-        finished, _ = await asyncio.wait([self._search], timeout=WAIT_S)
-        for search in finished:
-            if not search.cancelled():
-                search.result()
-        return [queue for queues in self._queues.values() for queue in queues]
+        search = self._search
+        await asyncio.wait([search], timeout=wait_s)
+        return search.done() and not search.cancelled() and search.result()
+
+    async def queues(self, admin: AdminClient, sample: Sample) -> list[GroupQueue]:
+        await self.search(admin, sample, WAIT_S)
+        return self.found
 
     async def owner(self, admin: AdminClient, sample: Sample, topic: TopicDescription, group_id: str) -> Owner:
         """The group's type decides which records are its own. For a group that is gone, their headers do. Raises ClientError."""
@@ -78,20 +86,24 @@ class QueueFinder:
             await asyncio.wait([self._search])
         await self.counter.close()
 
-    async def _search_all(self, admin: AdminClient, sample: Sample) -> None:
-        """During an outage, which the overview reports, a topic keeps its previous result."""
-        written = {partition.topic for partition, end in sample.ends.items() if end}
+    async def _search_all(self, admin: AdminClient, sample: Sample) -> bool:
+        """Return False if a request failed. During an outage, a topic keeps its previous result."""
+        candidates = [name for name in likely_topics(sample.cluster.topics) if not _is_known_empty(sample, name)]
         try:
-            names = await readable_topics(admin, likely_topics(written & sample.cluster.topics.keys())[:TOPICS_MAX])
+            names = await readable_topics(admin, candidates[:TOPICS_MAX])
         except ClientError:
-            return
+            return False
         self._searched = {name: searched for name, searched in self._searched.items() if name in names}
         self._queues = {name: queues for name, queues in self._queues.items() if name in names}
+        is_complete = True
         for name in names:
             topic = sample.cluster.topics[name]
-            with suppress(ClientError):
+            try:
                 owners = [owner for owner in sorted(await self._owners(admin, topic)) if owner.name in sample.groups]
                 self._queues[name] = [await self._counted(admin, sample, topic, owner) for owner in owners]
+            except ClientError:
+                is_complete = False
+        return is_complete
 
     async def _owners(self, admin: AdminClient, topic: TopicDescription) -> set[Owner]:
         searched = self._searched.get(topic.name)
@@ -114,3 +126,7 @@ class QueueFinder:
             queue = await read_queue(admin, topic, owner)
         count = await self.counter.count(admin, topic, queue, wait_s=WAIT_S)
         return GroupQueue(owner.name, topic.name, count.total, count.is_partial)
+
+
+def _is_known_empty(sample: Sample, topic: str) -> bool:
+    return all(sample.ends.get(TopicPartition(topic, index)) == 0 for index in sample.cluster.topics[topic].partitions)
