@@ -10,7 +10,7 @@ import pytest
 from redis import exceptions as redis_errors
 from sqlalchemy.exc import DBAPIError
 
-from odradek.connect.connectors.clickhouse import ClickHouseSettings
+from odradek.connect.connectors.clickhouse_settings import ClickHouseSettings
 from odradek.connect.connectors.clickhouse_writer import ClickHouseWriter
 from odradek.connect.connectors.elasticsearch.sink import ElasticsearchSink
 from odradek.connect.connectors.http_server import ServerUnreachable

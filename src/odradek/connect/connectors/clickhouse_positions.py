@@ -10,14 +10,12 @@ import json
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from hashlib import md5
 from itertools import batched
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
+from typing import Any, Final, NamedTuple, final
 
+from odradek.connect.connectors.clickhouse_settings import ClickHouseSettings
 from odradek.connect.connectors.clickhouse_writer import ClickHouseWriter, literal, quoted
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.positions import Move, PositionMoved, Slot, TargetPosition
-
-if TYPE_CHECKING:
-    from odradek.connect.connectors.clickhouse import ClickHouseSettings
 
 # The Java connector's table has the first four columns. `state` has the whole position, and the offsets repeat it for a reader.
 _COLUMNS: Final = "(key String, minOffset Int64, maxOffset Int64, state String)"

@@ -14,17 +14,15 @@ import re
 from collections.abc import Mapping, Sequence
 from functools import partial
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import Any, Final, final
 from urllib.parse import urlencode
 
 from odradek.base.errors import OdradekError
+from odradek.connect.connectors.clickhouse_settings import ClickHouseSettings
 from odradek.connect.connectors.http_server import BUSY, HttpServer, Patience, Response, ServerUnreachable, tls_of
 from odradek.connect.converters.json_text import json_text, with_quoted_floats
 from odradek.connect.data.errors import DataError
 from odradek.connect.plugin.errors import ConnectError, RetriableError
-
-if TYPE_CHECKING:
-    from odradek.connect.connectors.clickhouse import ClickHouseSettings
 
 # An asynchronous insert is not deduplicated, and may be acknowledged before it is written.
 SYNCHRONOUS: Final = {"async_insert": "0"}

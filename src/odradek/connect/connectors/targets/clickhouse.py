@@ -22,7 +22,7 @@ from msgspec.structs import replace
 from odradek.base.errors import ProtocolViolation
 from odradek.changes.row_text import decode_json
 from odradek.changes.rows import Column, Key, Row, RowBatch, RowType, Table, TableChange, TableName
-from odradek.connect.connectors.clickhouse import ClickHouseSettings
+from odradek.connect.connectors.clickhouse_settings import ClickHouseSettings
 from odradek.connect.connectors.clickhouse_writer import SYNCHRONOUS, ClickHouseWriter, literal, quoted
 from odradek.connect.connectors.targets import clickhouse_layout as layouts
 from odradek.connect.connectors.targets.clickhouse_layout import VERSION, Layout
