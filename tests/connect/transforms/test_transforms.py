@@ -31,7 +31,6 @@ from odradek.connect.data.schema import (
     struct_of,
 )
 from odradek.connect.transforms.chain import chain_of
-from odradek.serde.losses import report_loss
 
 ORDER = struct_of({"id": INT32, "name": STRING, "total": FLOAT64.as_optional()}, name="Order")
 ROW = {"id": 300, "name": "Ada", "total": 1.5}
@@ -62,10 +61,10 @@ def value_after(value: Any, schema: Schema | None, type_: str, **settings: str) 
     [
         (
             "Cast",
-            {"spec": "id:int8,total:string"},
-            {"id": 44, "name": "Ada", "total": "1.5"},
-            struct_of({"id": INT8, "name": STRING, "total": STRING.as_optional()}, name="Order"),
-            {"id": 44, "name": "Ada", "total": "1.5"},
+            {"spec": "id:int16,total:string"},
+            {"id": 300, "name": "Ada", "total": "1.5"},
+            struct_of({"id": Schema(type="int16"), "name": STRING, "total": STRING.as_optional()}, name="Order"),
+            {"id": 300, "name": "Ada", "total": "1.5"},
         ),
         ("ExtractField", {"field": "name"}, "Ada", STRING, "Ada"),
         ("HoistField", {"field": "row"}, {"row": ROW}, struct_of({"row": ORDER}), {"row": ROW}),
@@ -127,10 +126,11 @@ def test_transformation_treats_a_tombstone_as_kafka_does(type_: str, settings: d
 @pytest.mark.parametrize(
     ("value", "spec", "result"),
     [
-        (300, "int8", 44),
         (-1.9, "int32", -1),
-        (1e300, "int32", 2**31 - 1),
-        (float("nan"), "int64", 0),
+        (127, "int8", 127),
+        (-128.9, "int8", -128),
+        (float("inf"), "float32", float("inf")),
+        ("-Infinity", "float64", float("-inf")),
         ("12", "int16", 12),
         (True, "int32", 1),
         (True, "string", "true"),
@@ -152,16 +152,32 @@ def test_cast_makes_of_a_value_what_java_makes_of_it(value: Any, spec: str, resu
         assert value_after(value, None, "Cast", spec=spec) == (result, None)
 
 
-@pytest.mark.parametrize(("value", "is_lost"), [(127, False), (-128.9, False), (128, True), (1e30, True), (float("nan"), True)])
-def test_cast_warns_of_a_number_that_is_out_of_range(value, is_lost, caplog):
-    report_loss.cache_clear()
-    value_after(value, None, "Cast", spec="int8")
-    assert ("out of range" in caplog.text) == is_lost
+@pytest.mark.parametrize(
+    ("value", "spec"),
+    [
+        (128, "int8"),
+        (-129.0, "int8"),
+        (2**31, "int32"),
+        (Decimal(2**63), "int64"),
+        (1e300, "int32"),
+        (float("nan"), "int64"),
+        (float("inf"), "int64"),
+        (long_numbers.loads("3000000000.00000000001"), "int32"),
+        (long_numbers.loads("1.00000000000000000001e400"), "int32"),
+        (long_numbers.loads("1.00000000000000000001e400"), "float64"),
+        (1e300, "float32"),
+        ("-1e39", "float32"),
+        (Decimal("1e400"), "float64"),
+    ],
+)
+def test_cast_rejects_a_number_that_is_out_of_range(value, spec):
+    with pytest.raises(DataError, match=f"out of range for requested data type {spec}; cast it to a larger type"):
+        value_after(value, None, "Cast", spec=spec)
 
 
-@pytest.mark.parametrize("text", ["3000000000.00000000001", "1.00000000000000000001e400"])
-def test_cast_clamps_a_long_decimal_like_any_double(text):
-    assert value_after(long_numbers.loads(text), None, "Cast", spec="int32") == (2**31 - 1, None)
+def test_mask_rejects_a_replacement_that_is_out_of_range():
+    with pytest.raises(DataError, match="replacement=3000000000 is not a number that fits the field n"):
+        value_after({"n": 1}, struct_of({"n": INT32}), "MaskField", fields="n", replacement="3000000000")
 
 
 @pytest.mark.parametrize(("spec", "result"), [("string", "12345678901234567.89"), ("int64", 12345678901234567)])

@@ -1,11 +1,13 @@
-"""`org.apache.kafka.connect.transforms.Cast`: converts values to another type, with Java's narrowing rules.
+"""`org.apache.kafka.connect.transforms.Cast`: converts values to another type.
 
-An integer that is too large keeps its low bits and is logged, a fraction is truncated, and a non-numeric string is an error.
+As in Java, a fraction is truncated, and a non-numeric string is an error. A number that is out of range is an error too, whereas Java
+wraps it, clamps it or makes it infinite.
 """
 
 from __future__ import annotations
 
 import base64
+import math
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import date, datetime, time
@@ -25,7 +27,6 @@ from odradek.connect.data.schema import INTEGER_BITS, Field, Schema, TypeName, r
 from odradek.connect.plugin.settings import setting
 from odradek.connect.transforms.java_numbers import to_double, to_integer
 from odradek.connect.transforms.part import BySchema, Part, PartChange, fields_in
-from odradek.serde.losses import report_loss
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -53,10 +54,18 @@ def _boolean(value: Any) -> bool:
     return value.lower() == "true" if isinstance(value, str) else int(value) != 0
 
 
+def _floating(narrow: Callable[[float], float], value: Any) -> float:
+    """Raises OverflowError if a finite number would become infinite."""
+    found = narrow(to_double(value))
+    if math.isinf(found) and "inf" not in str(value).lower():
+        raise OverflowError(value)
+    return found
+
+
 _CASTS: Final[dict[TypeName, Callable[[Any], Any]]] = {
     **{cast(TypeName, kind): partial(to_integer, bits) for kind, bits in INTEGER_BITS.items()},
-    "float32": lambda value: shortest_float32(to_double(value)),
-    "float64": to_double,
+    "float32": partial(_floating, shortest_float32),
+    "float64": partial(_floating, float),
     "boolean": _boolean,
     "string": _text,
 }
@@ -76,16 +85,14 @@ def cast_value(value: Any, schema: Schema | None, kind: TypeName) -> Any:
     if isinstance(value, LongNumber):
         if kind == "string":
             return value.text
-        # A number that is out of range stays a double, which is clamped.
-        if kind in INTEGER_BITS and abs(value) < 1 << (INTEGER_BITS[kind] - 1):
+        if kind in INTEGER_BITS:
             value = Decimal(value.text)
     try:
-        found = _CASTS[kind](value)
-    except ValueError, TypeError, OverflowError:
+        return _CASTS[kind](value)
+    except ArithmeticError:
+        raise DataError(f"The number {value} is out of range for requested data type {kind}; cast it to a larger type") from None
+    except ValueError, TypeError:
         raise DataError(f"Value ({value!r}) was out of range for requested data type {kind}") from None
-    if kind in INTEGER_BITS and isinstance(value, int | float | Decimal) and not found - 1 < value < found + 1:
-        report_loss(f"a number that Cast converts to {kind}", "it is out of range, so it wraps around or is clamped; cast to a larger type")
-    return found
 
 
 @final

@@ -202,8 +202,8 @@ class MaskField(PartChange):
             if not number.is_finite():
                 raise ValueError(text)
             return to_integer(INTEGER_BITS[schema.type] if schema else 64, number) if kind is int else kind(number)
-        except ValueError, InvalidOperation:
-            raise DataError(f"replacement={self._replacement} is not a number, but field {name} is numeric") from None
+        except ValueError, InvalidOperation, OverflowError:
+            raise DataError(f"replacement={self._replacement} is not a number that fits the field {name}") from None
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -1,8 +1,7 @@
-"""Parses and narrows numbers as Java does. Python alone would read `1_0` as 10 and `inf` as infinity."""
+"""Parses numbers as Java does. Python alone would read `1_0` as 10 and `inf` as infinity."""
 
 from __future__ import annotations
 
-import math
 import re
 from typing import Any, Final
 
@@ -19,13 +18,12 @@ def to_double(value: Any) -> float:
 
 
 def to_integer(bits: int, value: Any) -> int:
-    """A number keeps its low bits. Raises ValueError for text that is not an integer of that size."""
-    half = 1 << (bits - 1)
+    """Truncate a fraction. Raises ValueError for text that is not an integer, and OverflowError where Java would wrap or clamp."""
     if isinstance(value, str):
-        if "_" in value or not -half <= int(value) < half:
+        if "_" in value:
             raise ValueError(value)
-    elif isinstance(value, float):
-        # Java first converts a float to an int or long, saturating at the limits, and then narrows it.
-        wide = 1 << (max(bits, 32) - 1)
-        value = 0 if math.isnan(value) else max(-wide, min(wide - 1, value if math.isinf(value) else int(value)))
-    return (int(value) + half) % (2 * half) - half
+        value = int(value)
+    half = 1 << (bits - 1)
+    if not -half - 1 < value < half:
+        raise OverflowError(value)
+    return int(value)
