@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import logging
 from collections.abc import Sequence
@@ -12,12 +13,16 @@ import pytest
 
 from odradek.base.errors import SettingError
 from odradek.connect.config_providers import ConfigProviders
+from odradek.connect.core.configs import DEFAULTS_REVISION
 from odradek.connect.data.record import ConnectRecord
+from odradek.connect.plugin.catalog import Catalog
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.settings import Password, setting
+from odradek.connect.worker.validation import validated
 from odradek.testing import Kafka
 from tests.connect.worker_server import WorkerServer
+from tests.support.odradek_node import free_port
 from tests.support.polling import eventually
 
 SECRET = "correct horse"
@@ -73,6 +78,35 @@ def test_a_reference_that_leads_nowhere_is_named(tmp_path: Path, reference: str,
 def test_an_unknown_provider_is_refused() -> None:
     with pytest.raises(SettingError, match="supported; use FileConfigProvider"):
         ConfigProviders.of({"config.providers": "vault", "config.providers.vault.class": "com.example.VaultConfigProvider"})
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "provider"),
+    [
+        ("file", "/data/${env:REGION}.txt", "env"),
+        ("transforms.add.static.value", "${directory:/run/secrets:region}", "directory"),
+        ("connection.password", "${vault:db:password}", "vault"),
+        ("file", "${topic}-${other:x}", None),
+        ("connection.password", "a${b:c}", None),
+        ("file", "${listed:REGION}", None),
+    ],
+)
+def test_validation_rejects_a_reference_to_a_provider_that_is_not_listed(tmp_path, name, text, provider):
+    worker = {
+        "bootstrap.servers": f"127.0.0.1:{free_port()}",
+        "config.providers": "listed",
+        "config.providers.listed.class": "EnvVarConfigProvider",
+    }
+    providers = ConfigProviders.of(worker, {"REGION": "east"})
+    config = {"name": "c", "connector.class": "jdbc-sink", "topics": "t", "connection.url": f"jdbc:sqlite:{tmp_path}/shop.db", name: text}
+
+    problems = asyncio.run(validated(Catalog.installed(), config, worker, providers, DEFAULTS_REVISION)).problems
+
+    if provider is None:
+        assert problems == {}
+    else:
+        assert list(problems) == [name]
+        assert f"add {provider} to the worker's config.providers" in problems[name][0]
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -6,15 +6,15 @@
 A connector receives the resolved value. Stored configurations, REST responses and logs contain the reference: `hidden` substitutes it
 wherever the secret appears. If a listed provider cannot resolve a reference, that is an error in its setting.
 
-A reference to a provider that `config.providers` does not list stays literal text, as in Apache Kafka. The connector then receives
-`${vault:db:password}` itself as its password.
+A reference to a provider that `config.providers` does not list stays literal text, as in Apache Kafka, because templates have the same
+syntax. Validation rejects one that cannot be a template: it has the name of a built-in provider, or it is a whole password.
 """
 
 from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Final, final
 
 from odradek.base.errors import SettingError
@@ -25,6 +25,7 @@ from odradek.connect.core.owners import OWNER
 
 # Shorter values are not masked, because they would match inside ordinary words.
 HIDDEN_LENGTH_MIN: Final = 4
+_BUILT_IN_NAMES: Final = ("file", "directory", "dir", "env", "envvar")
 
 
 @final
@@ -62,6 +63,16 @@ class ConfigProviders:
             except SettingError as error:
                 raise UnresolvedSetting(name, f"{name}={text}: {error}") from error
         return found
+
+    def require_listed(self, config: Mapping[str, str], password_settings: Collection[str]) -> None:
+        """Raises UnresolvedSetting if the connector would receive a reference in place of its value."""
+        for name, text in config.items():
+            for reference in REFERENCE.finditer(text):
+                provider = reference[1]
+                is_whole_password = name in password_settings and reference[0] == text.strip()
+                if provider not in self._providers and (provider in _BUILT_IN_NAMES or is_whole_password):
+                    remedy = f"add {provider} to the worker's config.providers, or write the value itself"
+                    raise UnresolvedSetting(name, f"{name} refers to a config provider that the worker lacks; {remedy}")
 
     def has_reference(self, text: str) -> bool:
         return any(one[1] in self._providers for one in REFERENCE.finditer(text))

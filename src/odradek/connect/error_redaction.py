@@ -30,13 +30,13 @@ _IDENTIFIERS: Final = frozenset({"name", "connector", "state", "type", "worker_i
 
 def error_redactor(connector: ConnectorClass | None, config: Config, providers: ConfigProviders) -> Callable[[str], str]:
     """Return a function that replaces provided secrets with their references, and hides those that `config` contains."""
-    secrets = secrets_of(config, _password_names(connector))
+    secrets = secrets_of(config, password_names(connector))
     return lambda text: without_secrets(providers.hidden(text), secrets)
 
 
 def redacted_trace(catalog: Catalog, providers: ConfigProviders, config: Config, trace: str) -> str:
     """Redact the trace of a failed connector or task. It may have failed because this worker does not have its plugin."""
-    return without_secrets(providers.hidden(trace, config), secrets_of(config, _password_names(catalog.of(config))))
+    return without_secrets(providers.hidden(trace, config), secrets_of(config, password_names(catalog.of(config))))
 
 
 def with_texts_changed(data: object, change: Callable[[str], str]) -> object:
@@ -54,7 +54,7 @@ class ReaderView:
 
     def __init__(self, catalog: Catalog, providers: ConfigProviders, config: Config) -> None:
         self._providers = providers
-        self._names = {*_password_names(catalog.of(config)), *REQUEST_PARTS}
+        self._names = {*password_names(catalog.of(config)), *REQUEST_PARTS}
         self._secrets = secrets_of(config, self._names)
         self._secrets += [one for name, text in config.items() if "headers" in name for one in _HEADER_VALUE.findall(text)]
         # A server's error can quote the path without the host.
@@ -80,6 +80,7 @@ class ReaderView:
         return self.text(data) if isinstance(data, str) and field not in _IDENTIFIERS else data
 
 
-def _password_names(connector: ConnectorClass | None) -> frozenset[str]:
+def password_names(connector: ConnectorClass | None) -> frozenset[str]:
+    """The names of the connector's settings that have the type password."""
     definitions = definitions_of(connector.settings_class) if connector else ()
     return frozenset(one.name for one in definitions if one.type is SettingType.PASSWORD)

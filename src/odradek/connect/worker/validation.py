@@ -36,6 +36,7 @@ from odradek.connect.core.plaintext_secrets import plaintext_problem
 from odradek.connect.core.setting_findings import findings_of
 from odradek.connect.core.upgrades import checks_registry_credentials, with_former_defaults
 from odradek.connect.core.worker_settings import EXACTLY_ONCE_SUPPORT
+from odradek.connect.error_redaction import password_names
 from odradek.connect.launching.task_process import call_in_process
 from odradek.connect.plugin.catalog import Catalog, ConnectorClass, UnknownConnector
 from odradek.connect.plugin.connector import SinkConnector, SourceConnector
@@ -84,6 +85,7 @@ async def validated(catalog: Catalog, config: Config, worker: Config, providers:
     except UnknownConnector as error:
         raise HttpRefusal(400, str(error)) from error
     try:
+        providers.require_listed(config, password_names(connector))
         effective = with_former_defaults(connector, providers.resolved(config), defaults_revision)
         check = partial(_checked, connector, effective, worker, defaults_revision)
         found = await (call_in_process(check, VALIDATE_S) if calls_in_process(connector, config, worker) else check())
