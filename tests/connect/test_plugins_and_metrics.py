@@ -91,10 +91,3 @@ def test_divide_and_tries_letters_still_work():
 
     assert asyncio.run(Derived.task_configs(NoSettings(), 2)) == [{}, {"second": "yes"}]
     assert SinkRun({}, tries_letters=True).is_dlq_retry
-
-
-@pytest.mark.parametrize(("override", "name"), [("goes_on_exactly", "supports_exactly_once"), ("offset_complaint", "validate_offset")])
-def test_override_that_the_worker_would_ignore_is_rejected(override, name):
-    mixin = type("Mixin", (), {override: False})
-    with pytest.raises(TypeError, match=f"Ticks defines {override}.*rename it to {name}"):
-        type("Ticks", (mixin, SourceConnector), {})

@@ -36,9 +36,6 @@ SourceOffset = Mapping[str, Any]
 # A source partition with this field holds state that survives a reset of the offsets. The REST API does not list it.
 RETAINED: Final = "odradek_retained"
 
-# Ignoring one of these overrides would turn off a check, so a connector that has one fails on import.
-_REJECTED_NAMES: Final = {"goes_on_exactly": "supports_exactly_once", "offset_complaint": "validate_offset"}
-
 
 class TaskContext(Protocol):
     """Identifies the running task. `config` is its complete configuration as strings."""
@@ -89,9 +86,6 @@ class Connector(Generic[S]):
 
     def __init_subclass__(cls, **options: object) -> None:
         super().__init_subclass__(**options)
-        for rejected, name in _REJECTED_NAMES.items():
-            if hasattr(cls, rejected):
-                raise TypeError(f"{cls.__qualname__} defines {rejected}, which the worker does not use: rename it to {name}")
         # `divide` is a second name of `task_configs`. The most derived definition is available under both.
         for attributes in map(vars, cls.__mro__):
             if (definition := attributes.get("task_configs", attributes.get("divide"))) is not None:
