@@ -104,3 +104,15 @@ def test_reader_is_denied_a_drop_instead_of_being_advised_to_drop_the_dependents
 
     sql.run("shop", "DROP STREAM visits DELETE TOPIC CASCADE;")
     assert "may not change the stream VISITS: only its owner" in response.text
+
+
+@pytest.mark.parametrize("verb", ["EXPLAIN", "PAUSE", "RESUME"])
+def test_reader_of_a_view_is_denied_its_query_instead_of_told_that_it_does_not_exist(sql, verb):
+    sql.run("admin", "CREATE STREAM IF NOT EXISTS hidden (n INT) WITH (KAFKA_TOPIC='hidden', VALUE_FORMAT='JSON', PARTITIONS=1);")
+    sql.run("admin", view("shop", "shown", "SELECT SUM(n) AS n FROM hidden"))
+
+    response = sql.send("bank", f"{verb} shown;")
+
+    assert response.status_code == 403
+    assert "the query of the view" in response.text
+    assert "hidden" not in response.text.lower()

@@ -29,7 +29,7 @@ from odradek.sql.runtime.server.cluster import as_sql_errors
 from odradek.sql.runtime.server.errors import Forbidden, Unauthenticated, Unavailable
 from odradek.sql.runtime.server.services import Services
 from odradek.sql.runtime.server.settings import INTERNAL_PREFIX, USER_PERCENT_MAX, SqlSettings
-from odradek.sql.runtime.server.state import State
+from odradek.sql.runtime.server.state import State, find_deployment
 from odradek.sql.runtime.server.visibility import allows, is_shared_with, reads_all, visible_state
 from odradek.sql.user_threads import thread_of
 from odradek.web.access.caller import Caller, Need
@@ -119,6 +119,16 @@ class Permissions(TopicGuard):
     def require_shared_view(self, name: str) -> None:
         if not is_shared_with(self.caller, self._services.state, name, self.access):
             raise self.denial("READ", "VIEW", name, f"read the view {sql_label(name)}, which needs SELECT on it")
+
+    def require_query_of_view(self, name: str) -> None:
+        """Deny a user who sees the materialized view with this name, but not its query. Any other name passes."""
+        if not self.caller.has_acls or find_deployment(state := self.visible(), name) is not None:
+            return
+        for source in state.catalog.sources.values():
+            if source.view is not None and source.name.upper() == name.upper():
+                what = f"see or control the query of the view {sql_label(source.name)}"
+                hint = "Its owner can do both. A user with Read on the view and on all its inputs can see it."
+                raise self.denial("DESCRIBE", "QUERY", source.name, what, hint)
 
     def visible(self, state: State | None = None) -> State:
         current = self._services.state if self.draft is None else self.draft.state

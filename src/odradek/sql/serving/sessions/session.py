@@ -443,6 +443,8 @@ class EngineSession:
 
     async def _entity(self, statement: s.Statement, text: str, settings: SqlSettings) -> Entity | None:
         cluster, parts = self._services.cluster, self._parts
+        if isinstance(statement, s.Explain | s.ControlQuery) and statement.query_id is not None:
+            self.permissions.require_query_of_view(statement.query_id)
         match statement:
             case s.SetProperty() | s.Define():
                 if statement.name == ROLE.name:
