@@ -397,6 +397,22 @@ def test_late_record_is_counted_and_listed_although_a_partition_is_idle(platform
 
 
 @pytest.mark.slow
+def test_remedy_of_the_warning_about_late_records_ends_it(platform):
+    platform.declare()
+    platform.sql.execute("ALTER STREAM clicks ADD WATERMARK FOR rowtime AS rowtime - INTERVAL '1 minute'")
+    for n, age_minutes in ((1, 20), (2, 20), (4, 30)):
+        platform.send(n, age_ms=age_minutes * 60_000)
+    definition = "MATERIALIZED VIEW sums AS SELECT sum(n) AS n FROM clicks GROUP BY date_trunc('minute', rowtime)"
+    platform.sql.execute(f"CREATE {definition}")
+    assert "ALTER STREAM clicks ADD WATERMARK" in platform.view("sums")[-1]
+
+    platform.sql.execute("ALTER STREAM clicks ADD WATERMARK FOR rowtime AS rowtime - INTERVAL '1 hour'")
+    platform.sql.execute(f"CREATE OR REPLACE {definition}")
+
+    assert sum(n for (n,) in platform.view("sums")) == 7
+
+
+@pytest.mark.slow
 def test_replacement_of_a_final_view_switches_only_after_its_partitions_are_idle_too(platform):
     platform.declare()
     platform.sql.execute("ALTER STREAM clicks ADD WATERMARK FOR rowtime AS rowtime - INTERVAL '1 minute'")

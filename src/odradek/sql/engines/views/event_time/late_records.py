@@ -31,6 +31,10 @@ _IDLE_REMEDY: Final = (
     "To wait longer, run SET 'watermark.idle.partition.ms' = '600000'; or more, and then the view's statement with CREATE OR REPLACE, "
     "which reads them again."
 )
+_INTERVAL_REMEDY: Final = (
+    "To include those that have a time, run ALTER STREAM {stream} ADD WATERMARK with a longer interval, "
+    "and then the view's statement with CREATE OR REPLACE."
+)
 
 
 class LateSpan(NamedTuple):
@@ -104,6 +108,8 @@ def late_warnings(counts: Mapping[str, int]) -> list[str]:
         parts = [f"Late records of {source}, which the view lacks: {counts[name]:,}."]
         if idle_count := counts.get(_AFTER_IDLENESS + source):
             parts.append(f"Of these, {idle_count:,} arrived in a partition that had been idle. {_IDLE_REMEDY}")
+        if name.startswith(_OF_STREAM) and counts[name] > (idle_count or 0):
+            parts.append(_INTERVAL_REMEDY.format(stream=source))
         parts.append("The processing log has their offsets." if name.startswith(_OF_VIEW) else f"To list them: {late_listing(source)}")
         warnings.append(" ".join(parts))
     return warnings
