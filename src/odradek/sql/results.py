@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Final, Protocol, Self, final
 
 from odradek.sql.errors import SqlError
-from odradek.sql.faults import Finding, reject_faults
+from odradek.sql.faults import INCOMPLETE, Finding, reject_faults
 from odradek.sql.language.dialect import KSQLDB
 from odradek.sql.language.types.schema import Column
 from odradek.sql.language.types.sql_types import Row
@@ -66,6 +66,8 @@ class Rows:
         # PRINT has a single column, whose values are lines of text.
         self.is_text = False
         self.may_have_tombstones = False
+        # Set by a protocol that cannot show tombstones. They are then omitted, and the first one is a fault with this text.
+        self.tombstone_fault: str | None = None
         # All rows, if they were known from the start.
         self.complete: list[Row] | None = None
         # The text with which ksqlDB's HTTP API ends this query's result, if any.
@@ -164,7 +166,7 @@ class Rows:
                 if batch is None:
                     raise StopAsyncIteration
                 self.authorize()
-                return batch
+                return self._without_unshown_tombstones(batch)
             except SqlError as error:
                 raise self._error or (StopAsyncIteration if isinstance(error, _Stopped) else error) from error.__cause__
             finally:
@@ -172,6 +174,14 @@ class Rows:
         except BaseException as error:
             await self._close_after(error)
             raise
+
+    def _without_unshown_tombstones(self, batch: list[Row]) -> list[Row]:
+        if self.tombstone_fault is None or not self.is_push:
+            return batch
+        shown = [row for row in batch if not isinstance(row, Tombstone)]
+        if len(shown) < len(batch):
+            self.report([Finding(self.tombstone_fault, INCOMPLETE)])
+        return shown
 
     def check(self) -> None:
         """Raise the error with which the result was stopped. Stop it first if its user has lost access."""

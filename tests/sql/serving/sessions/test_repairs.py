@@ -140,6 +140,26 @@ def test_a_format_or_protocol_that_loses_nulls_or_deletions_warns(broker, servic
         assert re.search("Protobuf writes NULL.*Rows were deleted", " ".join(notices))
 
 
+def test_standard_push_query_fails_at_a_deletion_that_its_protocol_cannot_show(broker, service, tmp_path):
+    topic, query = broker.create_topic(), "SELECT * FROM t WHERE n > 0 EMIT CHANGES LIMIT 3"
+    settings = service | {"statestore.cache.max.bytes": 0, "ksql.dialect": "standard"}
+    with (
+        sql_server(broker.bootstrap, tmp_path, settings, postgres_port=0) as server,
+        psycopg.connect(host="127.0.0.1", port=server.postgres_port, autocommit=True) as connection,
+    ):
+        connection.execute(f"CREATE TABLE t (k text PRIMARY KEY, n int) WITH (KAFKA_TOPIC='{topic}', VALUE_FORMAT='JSON')")
+        connection.execute("INSERT INTO t VALUES ('never shown', 0), ('a', 1), ('a', 0), ('b', 2)")
+        assert connection.execute(query.replace("LIMIT 3", "LIMIT 1")).fetchall() == [("a", 1)]
+
+        with pytest.raises(psycopg.errors.ObjectNotInPrerequisiteState, match=r"Rows were deleted.*materialized view"):
+            connection.execute(query)
+        response = httpx.post(f"{server.url}/query-stream", json={"sql": f"{query};"}, timeout=60)
+        assert "would be wrong or incomplete" in response.text
+
+        connection.execute("SET ksql.query.allow.incomplete = true")
+        assert connection.execute(query).fetchall() == [("a", 1), ("b", 2)]
+
+
 def test_keys_that_move_before_the_query_sees_new_partitions_are_counted_once(broker, sql):
     topic, keys = broker.create_topic(partitions=2), [f"k{number}" for number in range(10, 40)]
 
@@ -157,3 +177,17 @@ def test_keys_that_move_before_the_query_sees_new_partitions_are_counted_once(br
     send()
     sql.execute(error_of(sql, query_id, "gained partitions").rpartition("run: ")[2])
     eventually(lambda: read(sql, "SELECT * FROM t"), ([(key, 2) for key in keys], ""))
+
+
+@pytest.mark.parametrize("is_standard", [True, False])
+def test_new_standard_query_keeps_null_in_protobuf(sql, broker, is_standard):
+    topic = broker.create_topic()
+    definition = "CREATE OR REPLACE STREAM copied WITH (VALUE_FORMAT='PROTOBUF_NOSR') AS SELECT id, n FROM s"
+    sql.execute(f"CREATE STREAM s (id INT, n INT) WITH (KAFKA_TOPIC='{topic}', VALUE_FORMAT='JSON')")
+    sql.execute(f"SET 'ksql.dialect' = '{'standard' if is_standard else 'ksqldb'}'")
+    created = sql.execute(definition)
+    replaced = sql.execute(f"{definition} WHERE id > 0")
+    sql.execute("INSERT INTO s VALUES (1, NULL), (2, 0)")
+
+    eventually(lambda: read(sql, "SELECT id, n FROM copied ORDER BY id")[0], [(1, None if is_standard else 0), (2, 0)])
+    assert ("Protobuf writes NULL" in " ".join([*created.warnings, *replaced.warnings])) != is_standard

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from decimal import Decimal
+from typing import Final
 
 from odradek.sql.engines.streaming.environment import Facts
 from odradek.sql.engines.streaming.preloading import inherits_preload
@@ -16,6 +17,9 @@ from odradek.sql.language.syntax.expressions import Cast, Expression, Literal
 from odradek.sql.language.syntax.statements import CreateAsSelect
 from odradek.sql.language.types.schema import Column, Schema
 from odradek.sql.language.types.sql_types import DecimalType, SqlType, decimal_type_of, is_number
+
+# The default with which a query's Protobuf values have optional fields. A plain field would turn NULL into 0 or ''.
+_OPTIONAL_FIELDS: Final = "optional-protobuf-fields"
 
 
 def new_sink(statement: CreateAsSelect, result: Project, clause: WithClause, text: str, facts: Facts) -> Source:
@@ -48,6 +52,9 @@ def _format(
     name: str, topic: str, columns: tuple[Column, ...], format_name: str, parent: FormatSpec, is_key: bool, clause: WithClause, facts: Facts
 ) -> FormatSpec:
     properties = clause.format_properties(format_name, is_key, name, parent)
+    loses_nulls = format_name.startswith("PROTOBUF") and not properties.keys() & {"nullableRepresentation", "schemaId"}
+    if loses_nulls and not is_key and facts.adopts(_OPTIONAL_FIELDS, applies=facts.dialect.is_standard):
+        properties["nullableRepresentation"] = "optional"
     spec = clause.spec(format_name, properties, len(columns), is_key, facts)
     if clause.schema_id(is_key) is not None:
         registered, properties = facts.infer(spec, topic, is_key)

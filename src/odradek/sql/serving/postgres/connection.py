@@ -22,7 +22,6 @@ from odradek.sql.errors import LimitExceeded, SqlError, SqlSyntaxError
 from odradek.sql.language.codegen.compiler import EvaluationError
 from odradek.sql.language.syntax.parser import StatementText, split_statements
 from odradek.sql.language.types.sql_types import Row
-from odradek.sql.results import Tombstone
 from odradek.sql.runtime.server.activity import ClientStatus, Session, SessionState
 from odradek.sql.runtime.server.errors import Forbidden, Interrupted, NotRepeatable, Unauthenticated, Unavailable
 from odradek.sql.runtime.server.permissions import check_login
@@ -58,7 +57,7 @@ _CODE_BY_ERROR: Final = {
     UnknownSource: messages.UNKNOWN_TABLE,
 }
 _IDLE_STATES: Final = {b"I": SessionState.IDLE, b"T": SessionState.IN_TRANSACTION, b"E": SessionState.IN_FAILED_TRANSACTION}
-_DELETIONS: Final = "Rows were deleted from the table, which this protocol cannot show. `odradek sql` shows deletions."
+_DELETIONS: Final = "Rows were deleted from the table, which this protocol cannot show. Follow a materialized view, or use `odradek sql`."
 
 
 @final
@@ -500,6 +499,7 @@ class Connection:
         rows, unread, channel = portal.rows, portal.unread, self._channel
         assert rows is not None
         rows.check()
+        rows.tombstone_fault = _DELETIONS
         if formats is not None and count_max is None:
             rows.accept_tables()
         count = 0
@@ -513,8 +513,6 @@ class Connection:
             if rows.is_push:
                 await channel.flush()
             batch = await anext(rows, None)
-            if rows.is_push and _DELETIONS not in rows.warnings and any(isinstance(row, Tombstone) for row in batch or ()):
-                rows.warnings.append(_DELETIONS)
             for warning in rows.take_warnings():
                 self._backend.notify(warning, is_warning=True)
             if batch is None:
@@ -527,7 +525,7 @@ class Connection:
                         rows.check()
                 count += len(batch[0])
                 continue
-            unread += (row for row in batch if not isinstance(row, Tombstone)) if rows.is_push else batch
+            unread += batch
         return count
 
 

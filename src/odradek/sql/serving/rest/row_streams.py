@@ -76,7 +76,7 @@ class RowStream:
             return "".join(f"{line}\n" for (line,) in batch).encode()
         if self._media_type == KSQL_JSON:
             return self._query_elements(list(map(self._row, batch)))
-        return self._elements([self._convert(row) for row in batch if type(row) is not Tombstone])
+        return self._elements([self._convert(row) for row in batch])
 
     def notes(self, kind: str, texts: Sequence[str]) -> bytes:
         if self._media_type != KSQL_JSON or self._rows.is_text:
@@ -146,8 +146,10 @@ async def stream_rows(
         stream.extras["position"] = position
     elif position:
         exchange.response_headers.append((POSITION_HEADER.encode(), position.encode()))
-    if rows.may_have_tombstones and media_type not in (KSQL_JSON, PROTOBUF):
-        rows.warnings.append(_DELETIONS)
+    if media_type not in (KSQL_JSON, PROTOBUF):
+        rows.tombstone_fault = _DELETIONS
+        if rows.may_have_tombstones:
+            rows.warnings.append(_DELETIONS)
     in_headers = [] if has_notes else await _add_warning_headers(exchange, rows)
 
     def collect_late_warnings() -> None:
