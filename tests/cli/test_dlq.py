@@ -18,6 +18,7 @@ from odradek.client.processing.core.dead_letter import HEADER_PREFIX
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.settings import NoSettings
 from odradek.testing import Kafka
+from odradek.toolkit.dead_letters.counter import OpenCount, QueueCounter
 from odradek.toolkit.dead_letters.resending import Resender
 from tests.cli.conftest import CommandResult
 from tests.connect.worker_server import WorkerServer
@@ -93,7 +94,7 @@ def values(kafka, topic):
     return [record.value.decode() for record in kafka.topic(topic).records()]
 
 
-def test_status_counts_the_open_dead_letters_of_each_group_in_a_chosen_dlq(capsys):
+def test_status_counts_the_open_dead_letters_of_each_group_in_a_chosen_dlq(capsys, monkeypatch):
     with Kafka() as kafka:
 
         def queues():
@@ -111,6 +112,12 @@ def test_status_counts_the_open_dead_letters_of_each_group_in_a_chosen_dlq(capsy
 
         assert main(["dlq", "discard", "failed", "--owner", "mailer", "--all", "--yes", "-b", kafka.bootstrap]) == 0
         assert queues() == ("1 dead letter in 1 DLQ", [of_printer])
+
+        async def unfinished_count(*_arguments, **_options):
+            return OpenCount()
+
+        monkeypatch.setattr(QueueCounter, "count", unfinished_count)
+        assert queues() == ("at least 1 dead letter in 1 DLQ", [of_printer.replace("has", "has at least")])
 
         with kafka.faults.fail("Fetch", ErrorCode.UNKNOWN_SERVER_ERROR):
             assert queues() == ("the search for dead letters did not finish", [])

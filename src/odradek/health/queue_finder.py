@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import aclosing
+from collections import deque
+from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, final
 
@@ -15,8 +16,8 @@ from odradek.client.consumer.core.reading_plan import OffsetRange
 from odradek.client.dead_letters.core.letter import Owner, OwnerKind
 from odradek.client.dead_letters.core.queue import Queue
 from odradek.health.sample import Sample
-from odradek.toolkit.dead_letters.counter import QueueCounter
-from odradek.toolkit.dead_letters.discovery import likely_topics, newest_ranges, readable_topics
+from odradek.toolkit.dead_letters.counter import OpenCount, QueueCounter
+from odradek.toolkit.dead_letters.discovery import NEWEST_RECORDS_MAX, likely_topics, newest_ranges, readable_topics
 from odradek.toolkit.dead_letters.reading import read_pages, stored_ranges
 from odradek.toolkit.dead_letters.resolution import read_queue, state_group
 
@@ -40,6 +41,13 @@ class _SearchedTopic:
     topic_id: object
     ends: dict[TopicPartition, int] = field(default_factory=dict)
     owners: set[Owner] = field(default_factory=set)
+    # The owner, partition and offset of the records that were searched last. A search that has failed can repeat some.
+    newest: deque[tuple[Owner, int, int]] = field(default_factory=lambda: deque(maxlen=NEWEST_RECORDS_MAX))
+
+    def newest_open_count(self, queue: Queue) -> int:
+        """A lower bound of the queue's count, which can take far longer."""
+        resolved = queue.resolved
+        return sum(owner == queue.owner and offset not in resolved.get(index, ()) for owner, index, offset in set(self.newest))
 
 
 @final
@@ -95,15 +103,19 @@ class QueueFinder:
             return False
         self._searched = {name: searched for name, searched in self._searched.items() if name in names}
         self._queues = {name: queues for name, queues in self._queues.items() if name in names}
-        is_complete = True
+        # Every topic gets a first result before any is counted, so that a large DLQ cannot hide the others.
+        queues_by_topic: dict[str, list[Queue]] = {}
         for name in names:
+            with suppress(ClientError):
+                queues = queues_by_topic[name] = await self._read_queues(admin, sample, sample.cluster.topics[name])
+                self._queues.setdefault(name, [self._result(queue, OpenCount()) for queue in queues])
+        counted_names = []
+        for name, queues in queues_by_topic.items():
             topic = sample.cluster.topics[name]
-            try:
-                owners = [owner for owner in sorted(await self._owners(admin, topic)) if owner.name in sample.groups]
-                self._queues[name] = [await self._counted(admin, sample, topic, owner) for owner in owners]
-            except ClientError:
-                is_complete = False
-        return is_complete
+            with suppress(ClientError):
+                self._queues[name] = [self._result(queue, await self.counter.count(admin, topic, queue, wait_s=WAIT_S)) for queue in queues]
+                counted_names.append(name)
+        return counted_names == names
 
     async def _owners(self, admin: AdminClient, topic: TopicDescription) -> set[Owner]:
         searched = self._searched.get(topic.name)
@@ -114,18 +126,29 @@ class QueueFinder:
         async with aclosing(read_pages(admin, unread)) as pages:
             async for page in pages:
                 for letter in page.letters:
+                    searched.newest.append((letter.owner, page.partition.partition, letter.record.offset))
                     if letter.owner.kind in (OwnerKind.GROUP, OwnerKind.SHARE_GROUP) and len(searched.owners) < OWNERS_PER_TOPIC_MAX:
                         searched.owners.add(letter.owner)
         searched.ends = {partition: span.until for partition, span in newest.items()}
         return searched.owners
 
-    async def _counted(self, admin: AdminClient, sample: Sample, topic: TopicDescription, owner: Owner) -> GroupQueue:
-        queue = Queue(topic.name, owner)
-        # A request for a group that the user may not describe would add an entry to the audit log at each refresh.
-        if state_group(topic.name, owner) in sample.groups:
-            queue = await read_queue(admin, topic, owner)
-        count = await self.counter.count(admin, topic, queue, wait_s=WAIT_S)
-        return GroupQueue(owner.name, topic.name, count.total, count.is_partial)
+    async def _read_queues(self, admin: AdminClient, sample: Sample, topic: TopicDescription) -> list[Queue]:
+        queues = []
+        for owner in sorted(await self._owners(admin, topic)):
+            if owner.name not in sample.groups:
+                continue
+            # A request for a group that the user may not describe would add an entry to the audit log at each refresh.
+            if state_group(topic.name, owner) in sample.groups:
+                queues.append(await read_queue(admin, topic, owner))
+            else:
+                queues.append(Queue(topic.name, owner))
+        return queues
+
+    def _result(self, queue: Queue, count: OpenCount) -> GroupQueue:
+        total = count.total
+        if count.is_partial:
+            total = max(total, self._searched[queue.topic].newest_open_count(queue))
+        return GroupQueue(queue.owner.name, queue.topic, total, count.is_partial)
 
 
 def _is_known_empty(sample: Sample, topic: str) -> bool:

@@ -67,11 +67,13 @@ async def _check_other_dlqs(readings: Readings, cluster: Cluster, line: Line) ->
         if queue.waiting:
             amount = _dead_letters(queue.waiting, is_partial=queue.is_partial)
             line.problems.append(_dlq_problem(queue.topic, f"{amount} of the group {queue.group_id}"))
-    if not queues:
-        return None if is_complete else "the search for dead letters did not finish"
+    total = sum(queue.waiting for queue in queues)
     is_partial = not is_complete or any(queue.is_partial for queue in queues)
-    total = _dead_letters(sum(queue.waiting for queue in queues), is_partial=is_partial)
-    return f"{total} in {counted(len({queue.topic for queue in queues}), 'DLQ')}"
+    if is_partial and not total:
+        return "the search for dead letters did not finish"
+    if not queues:
+        return None
+    return f"{_dead_letters(total, is_partial=is_partial)} in {counted(len({queue.topic for queue in queues}), 'DLQ')}"
 
 
 async def _search(readings: Readings) -> bool:
