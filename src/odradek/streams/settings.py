@@ -85,7 +85,9 @@ ACCEPTABLE_RECOVERY_LAG = long("acceptable.recovery.lag", 10_000, "The lag at wh
 PROBING_INTERVAL_MS = long("probing.rebalance.interval.ms", 600_000, "How often warm-up replicas are checked.", minimum=1_000)
 RACK_AWARE_TAGS = listing("rack.aware.assignment.tags", (), "The client tags by which standbys are spread.")
 REPLICATION_FACTOR = integer("replication.factor", -1, "The replication factor of internal topics; -1 is the broker's default.")
-PURGE_INTERVAL_MS = long("repartition.purge.interval.ms", 30_000, "How often processed repartition records are deleted.", minimum=0)
+PURGE_INTERVAL_MS = long(
+    "repartition.purge.interval.ms", 30_000, "How often processed repartition records and expired windows are deleted.", minimum=0
+)
 ADDITIONAL_RETENTION_MS = long(
     "windowstore.changelog.additional.retention.ms", 86_400_000, "Added to the retention of window changelogs.", minimum=0
 )

@@ -32,7 +32,8 @@ def incompatibilities(holder: Holder, old: Manifest, additional_retention_ms: in
     if old.definition and old.definition != new.definition:
         yield f"{label} was computed with other windows or aggregations than {', '.join(spec.definition) or 'these'}"
     if _outgrows_changelog(spec, old, new, additional_retention_ms):
-        needed = ", ".join(f"{name}={value}" for name, value in spec.changelog_defaults(additional_retention_ms).items())
+        defaults = {"retention.ms": "-1"} if spec.has_expiring_changelog else spec.changelog_defaults(additional_retention_ms)
+        needed = ", ".join(f"{name}={value}" for name, value in defaults.items())
         yield (
             f"{label} now keeps {new.first_retention_ms} ms, but its changelog was created for {old.first_retention_ms} ms "
             f"(if you accept that older entries are missing, set {needed} on the changelog first)"

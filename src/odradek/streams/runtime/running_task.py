@@ -247,6 +247,7 @@ class RunningTask:
         self.state.positions |= {one: offset.offset for one, offset in own.items() if one in self.state.changelogs}
         if self.state.is_dirty:
             self.state.commit()
+            self.state.note_committed_expiry()
 
     def stop(self) -> None:
         """Close the operators. The state returns to the last commit."""

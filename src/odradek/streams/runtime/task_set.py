@@ -329,12 +329,12 @@ class TaskSet:
             self._completeness.note(partition, Cause.DELETED)
 
     def _check_expired_windows(self, task: RunningTask) -> None:
-        """A changelog expires by the wall clock and its store by stream time. The additional retention covers the lag between them."""
+        """A broker expires a changelog by the wall clock. The additional retention covers the lag of the stream time."""
         covered_from_ms = self._clients.environment.now_ms() - self._clients.settings[ADDITIONAL_RETENTION_MS]
         for name in sorted(task.state.trimmed_stores):
             if min(task.core.context.stream_time, task.core.stores[name].time_limit) < covered_from_ms:
                 self._note_fault(
-                    "expired", f"open windows of the store {name} may have expired from its changelog; raise {ADDITIONAL_RETENTION_MS.name}"
+                    "expired", f"open windows of the store {name} may have expired from its changelog; set retention.ms=-1 on that topic"
                 )
                 log.warning("open windows may have expired from a changelog", extra={"task": str(task.id), "store": name})
         task.state.trimmed_stores.clear()

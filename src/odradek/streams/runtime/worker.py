@@ -58,6 +58,7 @@ from odradek.streams.runtime.shared_commit import SharedCommitFailed
 from odradek.streams.runtime.state.changelog_reader import ChangelogReader
 from odradek.streams.runtime.state.global_stores import GlobalStores
 from odradek.streams.runtime.state.state_directory import StateDirectory
+from odradek.streams.runtime.state.window_changelogs import purge_window_changelogs
 from odradek.streams.runtime.status import State, WorkerCounters, WorkerStatus
 from odradek.streams.runtime.task_factory import PartitionCountUnknown, TaskFactory
 from odradek.streams.runtime.task_output import TaskOutput
@@ -260,6 +261,8 @@ class Worker:
         self._background.spawn(stack, self._history.run())
         self._background.spawn(stack, self._tasks.growth_guard.run(topics))
         self._background.spawn(stack, purge_repartition_topics(self._clients, admin, self._tasks))
+        if any(spec.has_expiring_changelog for spec in self.topology.stores.values()):
+            self._background.spawn(stack, purge_window_changelogs(self._clients, admin, lambda: self._tasks.running.values()))
         self._background.spawn(stack, remove_unused_state(self._clients, self._directory, self._tasks))
 
     async def _check_access(self, admin: AdminClient) -> None:

@@ -85,6 +85,9 @@ class JoinWindowStore(StateStore):
                     found.append((_TIME.unpack_from(entry, len(prefix))[0], value))
         return found
 
+    def earliest_live_time(self) -> int:
+        return min(self._stream_time, self.time_limit) - self._retention_ms
+
     def append(self, key: bytes, value: bytes | None, timestamp: int, headers: Sequence[Header]) -> bool:
         """Add a record, and return False if it has expired. As in Java, such records and null values reach only the changelog."""
         self._sequence = (self._sequence + 1) & _SEQUENCE_MASK
@@ -95,7 +98,7 @@ class JoinWindowStore(StateStore):
     def _insert(self, key: bytes, suffix: bytes, value: bytes, timestamp: int) -> bool:
         if timestamp > self._stream_time:
             self._stream_time = timestamp
-        oldest = min(self._stream_time, self.time_limit) - self._retention_ms
+        oldest = self.earliest_live_time()
         if timestamp < oldest:
             return False
         if oldest // self._segment_ms > self._first_segment:

@@ -121,7 +121,7 @@ class SegmentedStore(StateStore, Generic[K, V]):
     def windowed_key(self, backend_key: bytes) -> Windowed[K]:
         return self._public_key(self._changelog_key(backend_key))
 
-    def _earliest_live_time(self) -> int:
+    def earliest_live_time(self) -> int:
         return self.with_kept_windows(max(min(self.observed_time, self.time_limit) - self.retention_ms + 1, 0))
 
     def with_kept_windows(self, earliest: int) -> int:
@@ -129,7 +129,7 @@ class SegmentedStore(StateStore, Generic[K, V]):
         return earliest if self._delay is None else min(earliest, self._delay.kept_from)
 
     def _get(self, key: K, time: int, suffix: bytes) -> tuple[V, int] | None:
-        return None if time < self._earliest_live_time() else self.cache.get(self.backend_key(self.encode_key(key), time, suffix))
+        return None if time < self.earliest_live_time() else self.cache.get(self.backend_key(self.encode_key(key), time, suffix))
 
     def with_delayed_expiry(self, read: Callable[..., T], on_expired: Callable[[], None]) -> Callable[..., T]:
         """Wrap a function that reads this store for a join, so that a flush still sees the windows that expired since the last commit.
@@ -159,11 +159,11 @@ class SegmentedStore(StateStore, Generic[K, V]):
 
     def retains(self, time: int) -> bool:
         """Whether a time is within the retention period."""
-        return time >= self._earliest_live_time()
+        return time >= self.earliest_live_time()
 
     def _is_expired(self, time: int) -> bool:
         """Whether a write is too old for the retention period, in which case it is counted as dropped."""
-        is_expired = 0 <= time < self._earliest_live_time()
+        is_expired = 0 <= time < self.earliest_live_time()
         if is_expired:
             self._context.task.drop(self.name, "expired")
         return is_expired
@@ -171,7 +171,7 @@ class SegmentedStore(StateStore, Generic[K, V]):
     def scan_key(self, key: K, time_from: int, time_to: int, reverse: bool = False) -> Iterator[tuple[bytes, bytes]]:
         """Iterate over the backend keys and stored values of one key, with both times inclusive."""
         key_bytes = self.encode_key(key)
-        time_from, time_to = max(time_from, self._earliest_live_time()), min(time_to, self.observed_time)
+        time_from, time_to = max(time_from, self.earliest_live_time()), min(time_to, self.observed_time)
         if time_from > time_to:
             return
         for segment in self._segments(time_from // self.segment_ms, time_to // self.segment_ms, reverse):
@@ -190,7 +190,7 @@ class SegmentedStore(StateStore, Generic[K, V]):
             first, last = (first, segment - 1) if reverse else (segment + 1, last)
 
     def _scan_all(self, time_from: int, time_to: int, reverse: bool) -> Iterator[tuple[Windowed[K], V]]:
-        time_from, time_to = max(time_from, self._earliest_live_time()), min(time_to, self.observed_time)
+        time_from, time_to = max(time_from, self.earliest_live_time()), min(time_to, self.observed_time)
         if time_from > time_to:
             return
         for key, stored in self.cache.scan(TIME.pack(time_from // self.segment_ms), TIME.pack(time_to // self.segment_ms + 1), reverse):
@@ -233,7 +233,7 @@ class SegmentedStore(StateStore, Generic[K, V]):
         if self._delay is not None and self.observed_time >= 0:
             self._delay.advance(self._context.task.now_ms(), min(self.observed_time, self.time_limit) - self._open_ms)
         # A session closes one millisecond after it leaves the shortest retention period. Emit-on-close must still find it then.
-        backend, first_live = self._context.backend, (self._earliest_live_time() - 1) // self.segment_ms
+        backend, first_live = self._context.backend, (self.earliest_live_time() - 1) // self.segment_ms
         if self.observed_time != self._saved_time:
             backend.put(_STREAM_TIME_KEY, TIME.pack(self.observed_time))
             self._saved_time = self.observed_time

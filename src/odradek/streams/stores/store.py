@@ -72,6 +72,10 @@ class StateStore(ABC):
     def expire(self) -> None:  # noqa: B027
         """Delete what has left the retention period. The task calls this after all its stores are flushed."""
 
+    def earliest_live_time(self) -> int:
+        """The time of the oldest entry that has not expired. The stores with an expiring changelog implement this."""
+        raise NotImplementedError
+
     def cache_bytes(self) -> int:
         """The approximate memory that `evict` can release."""
         return 0
@@ -99,7 +103,7 @@ class StoreSpec(ABC):
 
     kind: ClassVar[str]
     has_retention: ClassVar[bool] = False
-    # Whether the broker deletes the changelog by record time.
+    # Whether old records are deleted from the changelog by their time.
     has_expiring_changelog: ClassVar[bool] = False
     # False for a store whose data is lost with the store object.
     uses_backend: ClassVar[bool] = True

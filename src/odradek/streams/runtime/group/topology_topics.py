@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from odradek.streams.assignment.partitions import InternalTopic, SubtopologyTopics
-from odradek.streams.settings import ADDITIONAL_RETENTION_MS, StreamsSettings
+from odradek.streams.runtime.state.window_changelogs import UNLIMITED_RETENTION
+from odradek.streams.settings import ADDITIONAL_RETENTION_MS, GROUP_PROTOCOL, StreamsSettings
 from odradek.streams.topology.topology import SubTopology, Topology
 
 # A record's timestamp is its event time, which the broker must not replace.
@@ -25,6 +26,9 @@ def _topics_of(part: SubTopology, repartitions: frozenset[str], settings: Stream
     def changelog(store: str) -> InternalTopic:
         spec = part.stores[store]
         defaults = spec.changelog_defaults(settings[ADDITIONAL_RETENTION_MS])
+        # The topology of a streams group includes these settings, and its coordinator rejects a change.
+        if spec.has_expiring_changelog and settings[GROUP_PROTOCOL].lower() == "classic":
+            defaults |= UNLIMITED_RETENTION
         return InternalTopic({**_ALL_TOPICS, **defaults, **settings.topic_settings, **spec.topic_settings})
 
     repartition_settings = _ALL_TOPICS | _REPARTITION | settings.topic_settings

@@ -38,6 +38,7 @@ from odradek.streams.errors import FatalError
 from odradek.streams.runtime.input_queues import by_partition
 from odradek.streams.runtime.positions.offset_metadata import changelog_end_name, decode_offset_metadata
 from odradek.streams.runtime.state.task_state import TaskState
+from odradek.streams.runtime.state.window_changelogs import is_expired_by_application
 from odradek.streams.runtime.status import RestoreProgress, WorkerCounters
 from odradek.streams.runtime.task_thread import TaskThread, run_in
 from odradek.streams.watermarks.plan import WatermarkPlan
@@ -201,7 +202,8 @@ class ChangelogReader:
         state.unused_since_ms = None
         state.trimmed_sources |= {one for one in replica.limited if state.positions.get(one, 0) < starts[one]}
         for one, spec in state.changelogs.items():
-            if spec.has_expiring_changelog and state.positions.get(one, 0) < starts[one]:
+            is_trimmed = spec.has_expiring_changelog and state.positions.get(one, 0) < starts[one]
+            if is_trimmed and not await is_expired_by_application(self._admin, one.topic):
                 state.trimmed_stores.add(spec.name)
                 if starts[one] == ends[one]:
                     log.warning(

@@ -77,6 +77,9 @@ class TaskState:
         self.is_open = False
         # The window stores that were restored from a changelog whose start had expired, until the task starts.
         self.trimmed_stores: set[str] = set()
+        # For the stores with an expiring changelog: the time of the oldest entry that the active task's last commit has kept.
+        self.committed_live_from_ms: dict[str, int] = {}
+        self._expiring_stores = [spec.name for spec in changelogs.values() if spec.has_expiring_changelog]
         # The source topics that have restored a store although retention had deleted their start.
         self.trimmed_sources: set[TopicPartition] = set()
         # When the state on disk was last used before it was opened, until that has been checked.
@@ -194,8 +197,14 @@ class TaskState:
             self._database.commit(json.dumps(rows).encode())
         self.is_dirty = False
 
+    def note_committed_expiry(self) -> None:
+        """Call this when Kafka has committed everything that the active task has processed."""
+        if self._expiring_stores:
+            self.committed_live_from_ms = {name: self.core.stores[name].earliest_live_time() for name in self._expiring_stores}
+
     def release_core(self) -> None:
         """Drop the operators and caches of a task that has stopped, and whatever it wrote after its last commit."""
+        self.committed_live_from_ms = {}
         self._core = None
         self._held = []
         self.positions = {one: position for one, position in self.positions.items() if self.changelogs[one].uses_backend}
