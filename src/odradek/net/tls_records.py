@@ -2,6 +2,11 @@
 
 `SSLObject.read` returns one record of at most 16 KiB, and releases the GIL each time. Two threads that do this pass the GIL back and forth
 for every record, which costs more than the decryption.
+
+Only decryption gains from fewer releases. In the `capacity` load, one release per 128 KiB raised the throughput from 428,000 to 507,000
+records per second, and lowered the CPU time per batch from 249 to 205 µs. One release for a request's decompression or for a turn's
+appends gained nothing measurable, and moving all appends to disk threads lowered the throughput to 266,000. These are medians of three
+3 s runs of compiled prototypes of commit cfb4737a, on two shared AMD EPYC cores. The runs varied by up to 25%.
 """
 
 from __future__ import annotations
