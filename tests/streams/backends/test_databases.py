@@ -9,6 +9,7 @@ import pytest
 from odradek.streams.backends.database import CorruptDatabase
 from odradek.streams.backends.sorted_runs.database import RunsDatabase
 from odradek.streams.backends.sqlite import FILE_NAME, SqliteDatabase
+from odradek.streams.backends.write_buffers.database import BufferedDatabase
 from odradek.streams.errors import StoreError
 from odradek.streams.stores.backend import MemoryBackend
 from tests.streams.backends.tiny_runs import use_tiny_runs
@@ -18,13 +19,15 @@ STORES = ("a", "ab", "A")
 KEYS = [b"", *(bytes([first]) + rest for first in (0, 1, 98, 255) for rest in (b"", b"\0", b"b", b"\xff"))]
 
 
-@pytest.fixture(params=["sqlite", "runs", "rocksdb"])
+@pytest.fixture(params=["sqlite", "runs", "buffers", "rocksdb"])
 def open_database(request, monkeypatch):
     if request.param == "sqlite":
         return SqliteDatabase
     if request.param == "runs":
         use_tiny_runs(monkeypatch)
         return RunsDatabase
+    if request.param == "buffers":
+        return BufferedDatabase
     pytest.importorskip("rocksdict")
     from odradek.streams.backends.rocksdb import RocksDatabase
 

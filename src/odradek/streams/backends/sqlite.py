@@ -43,6 +43,9 @@ _LOAD_BYTES_MAX: Final = 2 << 30
 _ROWS_PER_CHUNK: Final = 256
 _VALUE: Final = itemgetter(1)
 _KEYS_PER_PAGE: Final = 4_096
+# Many keys are first looked up as one range, which is nearly empty while rows arrive in key order.
+_RANGE_KEYS_MIN: Final = 128
+_KEYS_PER_RANGE_ENTRY: Final = 16
 # Each size is one prepared statement.
 _PARAMETER_COUNTS: Final = (256, 64, 16, 4)
 _CACHED_STATEMENTS: Final = 512
@@ -64,7 +67,7 @@ class SqliteDatabase:
         # How much a load may sort before it is committed; zero if there is no load.
         self.load_bytes = 0
         self.directory = directory
-        self._commit_count = 0
+        self.commit_count = 0
         try:
             # A worker's thread and its event loop take turns with the connection.
             self._connection = sqlite3.connect(
@@ -119,9 +122,9 @@ class SqliteDatabase:
             backend.apply_staged()
         self._end_loading()
         self.query("INSERT OR REPLACE INTO checkpoint VALUES (0, ?)", checkpoint)
-        if self._commit_count % _COMMITS_PER_REVIEW == 0:
+        if self.commit_count % _COMMITS_PER_REVIEW == 0:
             self._limit_log()
-        self._commit_count += 1
+        self.commit_count += 1
         self._run("COMMIT", "BEGIN")
         if self.snapshots is not None:
             self.snapshots.expire()
@@ -149,6 +152,11 @@ class SqliteDatabase:
             return self._cursor.execute(statement, parameters).fetchall()
         except sqlite3.Error as error:
             raise self.failure(error) from error
+
+    def damage(self, cause: str) -> StoreError:
+        """Like `failure`, for damage that SQLite has not noticed."""
+        self.is_corrupt = True
+        return self.failure(sqlite3.DatabaseError(cause))
 
     def failure(self, error: sqlite3.Error | OSError) -> StoreError:
         """Close the database: SQLite may have ended the transaction, and would then commit each later write without a checkpoint."""
@@ -194,8 +202,14 @@ class SqliteBackend(Backend):
 
     def get_many(self, keys: Sequence[bytes]) -> dict[bytes, bytes]:
         self.apply_staged()
+        ordered = sorted(keys)
+        if len(ordered) >= _RANGE_KEYS_MIN:
+            limit = len(ordered) // _KEYS_PER_RANGE_ENTRY
+            in_range = dict(self.scan(ordered[0], ordered[-1] + b"\0", limit))
+            if len(in_range) < limit:
+                return {key: in_range[key] for key in filter(in_range.__contains__, ordered)}
         found: dict[bytes, bytes] = {}
-        for chunk in _parameter_lists(sorted(keys)):
+        for chunk in _parameter_lists(ordered):
             wanted = ", ".join(["(?)"] * len(chunk))
             found.update(self._database.query(f"SELECT key, value FROM (VALUES {wanted}) CROSS JOIN {self.table} ON key = column1", *chunk))
         return found

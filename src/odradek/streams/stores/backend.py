@@ -49,6 +49,14 @@ class Backend(Protocol):
     def delete_range(self, start: bytes, end: bytes, /) -> None:
         """Delete the entries with start <= key < end."""
 
+    def part(self, prefix: bytes, /) -> Backend:
+        """Return a backend for only the keys with this prefix, whose scans do not slow down other parts. Parts must not overlap."""
+        return self
+
+    def expect_scans(self) -> None:
+        """Keep the coming writes sorted, so that a scan does not wait for them."""
+        return
+
 
 def iterate(backend: Backend, start: bytes, end: bytes | None, reverse: bool = False) -> Iterator[tuple[bytes, bytes]]:
     """Iterate over start <= key < end in pages. The caller may write meanwhile; later pages reflect those writes."""

@@ -132,6 +132,7 @@ class IndexingBackend(Backend):
             entries = list(entries)
             watcher.add(key for key, _ in entries)
         if self.progress:
+            self._backend.expect_scans()
             new = dict(entries)
             old, entries = self._backend.get_many(list(new)), list(new.items())
             for index in self.progress:

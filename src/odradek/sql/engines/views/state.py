@@ -16,9 +16,6 @@ from odradek.streams.stores.backend import Backend
 from odradek.streams.stores.store import StateStore, StoreContext, StoreSpec
 
 _ONE: Final = pack(1)
-# Many keys are first looked up as one range, which is nearly empty while rows arrive in key order.
-_RANGE_KEYS_MIN: Final = 128
-_KEYS_PER_RANGE_ENTRY: Final = 16
 
 
 class TaskSection(IntEnum):
@@ -65,13 +62,7 @@ class Section:
         return self.writes[key] if key in self.writes else self._backend.get(key)
 
     def get_many(self, keys: Iterable[bytes]) -> dict[bytes, bytes]:
-        wanted, backend = list(keys), self.synced()
-        if len(wanted) >= _RANGE_KEYS_MIN:
-            limit = len(wanted) // _KEYS_PER_RANGE_ENTRY
-            in_range = dict(backend.scan(min(wanted), max(wanted) + b"\0", limit))
-            if len(in_range) < limit:
-                return {key: in_range[key] for key in filter(in_range.__contains__, wanted)}
-        return backend.get_many(wanted)
+        return self.synced().get_many(list(keys))
 
     def add_weights(self, deltas: Mapping[bytes, int]) -> dict[bytes, int]:
         """In a section whose values are weights, add to them. Return the new weights."""
@@ -129,7 +120,8 @@ class ViewState(StateStore):
         self._unlogged: dict[bytes, bytes | None] = {}
 
     def section(self, step: int, purpose: int) -> Section:
-        self._sections.append(Section(pack(step) + pack(purpose), self._context.backend, self._unlogged))
+        prefix = pack(step) + pack(purpose)
+        self._sections.append(Section(prefix, self._context.backend.part(prefix), self._unlogged))
         return self._sections[-1]
 
     def restore(self, records: Iterable[RawRecord]) -> None:
@@ -141,7 +133,7 @@ class ViewState(StateStore):
             section.synced()
         if not self._unlogged:
             return False
-        self._large = self._large or LargeEntries(self._context.backend, self._record_bytes_max)
+        self._large = self._large or LargeEntries(self._context.backend.part(END), self._record_bytes_max)
         task, topic = self._context.task, self._context.topic
         partition, now_ms = task.partition, task.now_ms()
         task.output.extend([(topic, partition, key, value, now_ms, (), None) for key, value in self._large.records(self._unlogged)])

@@ -1,4 +1,4 @@
-"""The default database of a task: SQLite, with sorted runs for the stores that need them."""
+"""SQLite, with sorted runs for the stores that need them."""
 
 from __future__ import annotations
 
@@ -7,20 +7,20 @@ import sqlite3
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, final
+from typing import Final
 
 from odradek.streams.backends.sorted_runs.backend import RunsBackend
 from odradek.streams.backends.sorted_runs.run import Run
 from odradek.streams.backends.sorted_runs.run_filter import RunFilter
 from odradek.streams.backends.sqlite import COLUMNS, SqliteBackend, SqliteDatabase
 from odradek.streams.errors import StoreError
+from odradek.streams.stores.backend import Backend
 
-# A reader that ignores the runs would see outdated entries. It takes the first row for the checkpoint, finds a changelog there that no
-# task has, and therefore restores the state.
+# A reader that ignores runs and blocks would see outdated entries. It takes the first row for the checkpoint, finds a changelog there that
+# no task has, and therefore restores the state.
 _FOREIGN_CHECKPOINT: Final = json.dumps([["", 0, "with sorted runs", "", "", 0]]).encode()
 
 
-@final
 class RunsDatabase(SqliteDatabase):
     """The runs and their list are tables of the same database, so they commit and roll back with the checkpoint."""
 
@@ -28,7 +28,7 @@ class RunsDatabase(SqliteDatabase):
         self._stores: dict[str, RunsBackend] = {}
         super().__init__(directory, stores)
 
-    def backend(self, store: str) -> RunsBackend:
+    def backend(self, store: str) -> Backend:
         if store not in self._stores:
             self._stores[store] = RunsBackend(self, self._store_table(store))
         return self._stores[store]
@@ -71,25 +71,29 @@ class RunsDatabase(SqliteDatabase):
 
     def take_filter(self, base: SqliteBackend) -> RunFilter | None:
         """Its deletion commits with the store's next writes, which the saved filter would miss."""
-        if not self._has_table("filters"):
+        if not self.has_table("filters"):
             return None
         rows = self.query("SELECT slots FROM filters WHERE base = ?", base.table)
         self.query("DELETE FROM filters WHERE base = ?", base.table)
         return RunFilter(bytearray(rows[0][0])) if rows else None
 
-    def _has_table(self, name: str) -> bool:
+    def has_table(self, name: str) -> bool:
         return bool(self.query("SELECT 1 FROM sqlite_master WHERE name = ?", name))
+
+    def deter_plain_readers(self) -> None:
+        """Call this before an entry is stored outside its store's table."""
+        self.query("INSERT OR IGNORE INTO checkpoint VALUES (-1, ?)", _FOREIGN_CHECKPOINT)
 
     def saved_runs(self, base: SqliteBackend) -> list[Run]:
         """Return the runs of a store's table, from the oldest to the newest."""
-        if not self._has_table("runs"):
+        if not self.has_table("runs"):
             return []
         rows = self.query("SELECT name, entry_count FROM runs WHERE base = ? ORDER BY position", base.table)
         return [Run(self, self._cursor, name, entry_count) for name, entry_count in rows]
 
     def save_runs(self, base: SqliteBackend, runs: Sequence[Run]) -> None:
         self.query("CREATE TABLE IF NOT EXISTS runs (base TEXT, position INTEGER, name TEXT, entry_count INTEGER)")
-        self.query("INSERT OR IGNORE INTO checkpoint VALUES (-1, ?)", _FOREIGN_CHECKPOINT)
+        self.deter_plain_readers()
         self.query("DELETE FROM runs WHERE base = ?", base.table)
         for position, run in enumerate(runs):
             self.query("INSERT INTO runs VALUES (?, ?, ?, ?)", base.table, position, run.table, run.entry_count)

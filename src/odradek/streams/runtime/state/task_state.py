@@ -38,10 +38,10 @@ NewCore = Callable[[Callable[[StoreSpec], Backend]], Task]
 def database_kind(settings: StreamsSettings, *, has_snapshots: bool = False) -> OpenDatabase:
     """The class that `state.backend` selects. Raises SettingError if its library is not installed."""
     if has_snapshots or settings[STATE_BACKEND] == "sqlite":
-        from odradek.streams.backends.sorted_runs.database import RunsDatabase
         from odradek.streams.backends.sqlite import SqliteDatabase
+        from odradek.streams.backends.write_buffers.database import BufferedDatabase
 
-        return partial(SqliteDatabase, is_shared=True) if has_snapshots else RunsDatabase
+        return partial(SqliteDatabase, is_shared=True) if has_snapshots else BufferedDatabase
     try:
         from odradek.streams.backends.rocksdb import RocksDatabase
     except ImportError as error:
