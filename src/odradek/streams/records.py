@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import Generic, NamedTuple, Protocol, TypeAlias, TypeVar
+from typing import Generic, NamedTuple, Protocol, TypeAlias, TypeVar, final
 
 from odradek.client import Header
 
@@ -29,6 +29,31 @@ class RawRecord(Protocol):
     def value(self) -> bytes | None: ...
     @property
     def headers(self) -> Sequence[Header]: ...
+
+
+@final
+class RunIterator[R: RawRecord](Iterator[R]):
+    """Iterates over a run of records, unless `remaining_records` takes all of it first."""
+
+    def __init__(self, run: Sequence[R]) -> None:
+        self._run = run
+        self._iterator: Iterator[R] | None = None
+
+    def __next__(self) -> R:
+        if self._iterator is None:
+            self._iterator = iter(self._run)
+        return next(self._iterator)
+
+    def take_all(self) -> Sequence[R]:
+        if self._iterator is not None:
+            return list(self._iterator)
+        self._iterator = iter(())
+        return self._run
+
+
+def remaining_records(records: Iterator[RawRecord]) -> Sequence[RawRecord]:
+    """Exhaust the iterator. A run that creates its records on demand stays as it is."""
+    return records.take_all() if isinstance(records, RunIterator) else list(records)
 
 
 # Topic, partition (None: the producer chooses), key, value, timestamp, headers, and the input record that caused the output.

@@ -75,13 +75,18 @@ def _times(gathered: GatheredRecords) -> pa.Array:
 
 
 def _parts(data: pa.Buffer, column: PartColumn) -> pa.Array:
-    count = column.count
-    if column.null_count == count:
+    return part_array(data, column, 0, column.count)
+
+
+def part_array(data: pa.Buffer, column: PartColumn, start: int, stop: int) -> pa.Array:
+    """The entries of a column from index `start` up to `stop`, as binary values."""
+    count = stop - start
+    if not count or column.null_count == column.count:
         return pa.nulls(count, pa.binary())
-    pieces = pa.Array.from_buffers(pa.binary(), 2 * count - 1, [None, pa.py_buffer(column.bounds()), data])
+    pieces = pa.Array.from_buffers(pa.binary(), 2 * count - 1, [None, pa.py_buffer(column.bounds()), data], offset=2 * start)
     indices = _EVEN.slice(0, count) if count <= len(_EVEN) else _even_numbers(count)
     if column.null_count:
-        is_null = _numbers(pa.uint8(), count, column.nulls()).cast(pa.bool_())
+        is_null = _numbers(pa.uint8(), count, column.nulls()[start:stop]).cast(pa.bool_())
         indices = pc.if_else(is_null, _NO_INDEX, indices)
     return pc.take(pieces, indices, boundscheck=False)
 

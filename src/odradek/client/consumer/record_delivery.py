@@ -7,10 +7,11 @@ and the next call raises.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from typing import TYPE_CHECKING, Final, final
 
 from odradek.base.errors import CorruptRecords
+from odradek.base.identifiers import TopicPartition
 from odradek.client.consumer.core.fetched_part import TAKEN_BYTES_MAX, ConsumerRecord, FetchedPart
 from odradek.client.consumer.core.malformed_batch import locate_malformed
 from odradek.client.consumer.core.positions import NO_EPOCH, PartitionState, Positions
@@ -28,6 +29,9 @@ from odradek.client.serialization import (
 
 if TYPE_CHECKING:
     import pyarrow as pa
+
+# Consecutive records of one partition.
+type Run = tuple[TopicPartition, Sequence[ConsumerRecord]]
 
 # The size of a window after one was closed early, by `pause` or `seek` for example. Each window that is used up doubles the size.
 READ_AHEAD_MIN: Final = 8
@@ -144,6 +148,45 @@ class RecordDelivery:
         self._fetcher.counters.records += count
         self._fetcher.wake()
         return count
+
+    def runs(self, count_max: int, block_topics: Container[str]) -> list[Run]:
+        """Take about `count_max` raw records of each partition. Those of `block_topics` come as a `RecordBlock` where possible.
+
+        Raises:
+            CorruptRecords: the first batch is damaged.
+        """
+        from odradek.client.consumer.core.record_block import take_block
+
+        self._raise_error()
+        self.window.close()
+        runs: list[Run] = []
+        size_bytes = 0
+        for state in self._positions.in_turn():
+            part = state.parts[0]
+            first_offset = part.next_offset
+            records: Sequence[ConsumerRecord]
+            if part.partition.topic in block_topics and (block := take_block(part, count_max)) is not None:
+                records = block
+                size_bytes += len(block.gathered.data)
+            else:
+                try:
+                    records = part.peek(count_max)
+                except CorruptRecords as error:
+                    if not runs:
+                        raise locate_malformed(part.partition, part.data, part.next_offset, error) from error
+                    # The records of other partitions come first; a later call raises.
+                    break
+                part.advance(len(records))
+                size_bytes += part.opened_bytes
+            if records:
+                runs.append((part.partition, records))
+                state.mark_in_progress(first_offset)
+                self._fetcher.counters.records += len(records)
+            if state.took(part):
+                self._fetcher.on_consumed(state)
+            if size_bytes >= TAKEN_BYTES_MAX:
+                break
+        return runs
 
     @property
     def deserializers(self) -> tuple[FieldDeserializer, FieldDeserializer] | None:

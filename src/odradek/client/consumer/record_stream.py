@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from abc import ABC, abstractmethod
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Callable, Container
 from typing import TYPE_CHECKING, Generic, overload
 
 from odradek.base.errors import Misuse
@@ -16,7 +16,7 @@ from odradek.base.install_hint import install_command
 from odradek.client.arguments import warn_of_negative_timeout
 from odradek.client.consumer.core.fetched_part import ConsumerRecord, FetchedPart
 from odradek.client.consumer.errors import ConsumerClosed
-from odradek.client.consumer.record_delivery import RecordDelivery
+from odradek.client.consumer.record_delivery import RecordDelivery, Run
 from odradek.client.record_types import Key, Value
 
 if TYPE_CHECKING:
@@ -174,6 +174,14 @@ class RecordStream(ABC, Generic[Key, Value]):
         while not any(map(len, tables)) and await self._await_records(deadline_s):
             tables += self._delivery.tables()
         return joined(tables)
+
+    async def _get_runs(self, count_max: int, block_topics: Container[str], *, timeout_s: float) -> list[Run]:
+        """For Streams: like `get_many`, with the result of `RecordDelivery.runs`."""
+        deadline_s = self._begin_poll(timeout_s)
+        runs: list[Run] = []
+        while not runs and await self._await_records(deadline_s):
+            runs = self._delivery.runs(count_max, block_topics)
+        return runs
 
     def _batch_size(self, count_max: int | None) -> int:
         if isinstance(count_max, float):

@@ -30,6 +30,19 @@ def keys_fit(records: list[ConsumerRecord], suffix_bytes: int, partitioner: KeyP
     return True
 
 
+def size_bytes_of(output: list[Any]) -> int:
+    """The size of the keys and values of output records."""
+    size_bytes = 0
+    for record in output:
+        key: Any = record[2]
+        value: Any = record[3]
+        if key is not None:
+            size_bytes += len(key)
+        if value is not None:
+            size_bytes += len(value)
+    return size_bytes
+
+
 def with_largest_value(output: list[Any], largest: Any) -> Any:
     """Return the first output record whose value is the longest, or `largest` if none is longer than its value."""
     size_max = -1 if largest is None else len(largest[3] or b"")

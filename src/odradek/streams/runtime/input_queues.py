@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from operator import attrgetter
 from typing import Final, final
 
@@ -36,7 +36,7 @@ class _Queue:
     def __init__(self, partition: TopicPartition, timestamp_of: Callable[[ConsumerRecord], int]) -> None:
         self.partition = partition
         self.timestamp_of = timestamp_of
-        self.records: list[ConsumerRecord] = []
+        self.records: Sequence[ConsumerRecord] = []
         self.timestamps: list[int] = []
         self.head = 0
         self.empty_since_ms: int | None = None
@@ -61,12 +61,12 @@ class InputQueues:
         # While this is set, only preloaded partitions are processed.
         self.is_loading = False
 
-    def add(self, partition: TopicPartition, records: list[ConsumerRecord]) -> None:
-        """Append the next records of a partition."""
+    def add(self, partition: TopicPartition, records: Sequence[ConsumerRecord]) -> None:
+        """Append the next records of a partition. An empty queue keeps the sequence itself."""
         queue = self._queues[partition]
-        del queue.records[: queue.head], queue.timestamps[: queue.head]
+        queue.records = [*queue.records[queue.head :], *records] if queue.records else records
+        del queue.timestamps[: queue.head]
         queue.head, queue.empty_since_ms = 0, None
-        queue.records += records
         if len(self._queues) > 1:
             queue.timestamps += map(queue.timestamp_of, records)
         self.count += len(records)
@@ -98,7 +98,7 @@ class InputQueues:
 
     def take(
         self, count_max: int, lag_of: Callable[[TopicPartition], int | None], now_ms: int, is_blocked: Callable[[str], bool] | None = None
-    ) -> Iterator[tuple[str, list[ConsumerRecord]]]:
+    ) -> Iterator[tuple[str, Sequence[ConsumerRecord]]]:
         """Remove and yield runs of records of one topic, until `count_max` is reached or an empty partition has to be waited for.
 
         This also stops if `is_blocked` returns True for the topic of the next record.
@@ -122,7 +122,7 @@ class InputQueues:
                     if is_blocked is not None:
                         break
 
-    def _merged(self, ready: list[_Queue], count_max: int) -> Iterator[tuple[str, list[ConsumerRecord]]]:
+    def _merged(self, ready: list[_Queue], count_max: int) -> Iterator[tuple[str, Sequence[ConsumerRecord]]]:
         """Yield runs in timestamp order until one of the queues is empty."""
         while count_max > 0:
             ready.sort(key=_head_timestamp)
@@ -135,7 +135,7 @@ class InputQueues:
             if not queue.records:
                 return
 
-    def _cut(self, queue: _Queue, end: int) -> tuple[str, list[ConsumerRecord]]:
+    def _cut(self, queue: _Queue, end: int) -> tuple[str, Sequence[ConsumerRecord]]:
         run = queue.records[queue.head : end]
         queue.head = end
         self.count -= len(run)

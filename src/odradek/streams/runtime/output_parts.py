@@ -2,21 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from operator import itemgetter
+from collections.abc import Iterator
 from typing import Final
 
 from odradek.streams.records import OutputRecord
+from odradek.streams.runtime.batch_scans import size_bytes_of
 
 PART_RECORDS: Final = 2_048
 PART_BYTES: Final = 128 << 10
-
-
-def size_bytes_of(records: Sequence[OutputRecord]) -> int:
-    """The size of the keys and values."""
-    keys = filter(None, map(itemgetter(2), records))
-    values = filter(None, map(itemgetter(3), records))
-    return sum(map(len, keys)) + sum(map(len, values))
 
 
 def output_parts(output: list[OutputRecord]) -> Iterator[tuple[list[OutputRecord], bool]]:

@@ -7,6 +7,7 @@ from collections.abc import Collection
 from typing import Final, final
 
 from odradek.client import ClientError
+from odradek.client.consumer.record_delivery import Run
 from odradek.client.runtime.signals import first_of
 from odradek.streams.runtime.clients import Environment
 from odradek.streams.runtime.cohort import CohortMember
@@ -14,6 +15,7 @@ from odradek.streams.runtime.commits.failures import RETRY_S
 from odradek.streams.runtime.commits.schedule import BACKLOG_OFFSETS, CommitSchedule
 from odradek.streams.runtime.group.membership import Membership
 from odradek.streams.runtime.idle_mode import IdleMode
+from odradek.streams.runtime.input_queues import by_partition
 from odradek.streams.runtime.record_writer import RecordWriter
 from odradek.streams.runtime.running_task import RunningTask
 from odradek.streams.runtime.shared_fetch import Subscription
@@ -42,8 +44,10 @@ class Poller:
         idle: IdleMode,
         cohort: CohortMember | None,
         repartition_topics: Collection[str],
+        block_topics: Collection[str],
         counters: WorkerCounters,
     ) -> None:
+        """A backlog of `block_topics` reaches the tasks without an object for each record."""
         self._environment = environment
         self._poll_s = poll_s
         self._membership = membership
@@ -54,6 +58,7 @@ class Poller:
         self._idle = idle
         self._cohort = cohort
         self._repartition_topics = repartition_topics
+        self._block_topics = block_topics
         self._counters = counters
         self._clock = asyncio.get_running_loop().time
         # When the running poll times out. None between polls.
@@ -71,7 +76,7 @@ class Poller:
             await self._membership.step()
             timeout_s = self._timeout_s()
             self._poll_ends_s = self._clock() + timeout_s
-            records = await self._membership.consumer.get_many(self._processor.poll_records_max, timeout_s=timeout_s)
+            runs = await self._next_runs(timeout_s)
         except ClientError as error:
             if not error.retriable:
                 raise
@@ -79,17 +84,24 @@ class Poller:
         else:
             if self._cohort is not None:
                 self._has_urgent_input = False
-                records += tasks.input.take_shared()
+                runs += by_partition(tasks.input.take_shared())
                 if (fetch := self._cohort.fetch) is None:
                     tasks.input.stop_sharing()
                 else:
                     tasks.input.share(fetch, tasks.running_partitions)
-            tasks.add_records(records)
-            self._counters.records_consumed += len(records)
+            for partition, records in runs:
+                tasks.add_records(partition, records)
+                self._counters.records_consumed += len(records)
             self._idle.note(is_active=not is_running or any(task.queues.count for task in tasks.running.values()))
         finally:
             self._poll_ends_s = None
         self._counters.poll_s += self._clock() - start_s
+
+    async def _next_runs(self, timeout_s: float) -> list[Run]:
+        consumer, count_max = self._membership.consumer, self._processor.poll_records_max
+        if count_max is None:
+            return list(by_partition(await consumer.get_many(timeout_s=timeout_s)))
+        return await consumer._get_runs(count_max, self._block_topics, timeout_s=timeout_s)
 
     def _timeout_s(self) -> float:
         if self._processor.is_busy or self._has_urgent_input:

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final, TypeAlias, final
 
 from odradek.client import ConsumerRecord, OffsetAndMetadata, TopicPartition
 from odradek.client.consumer.core.positions import NO_EPOCH
 from odradek.client.processing.core.finished_offsets import finished_offsets
 from odradek.streams.assignment.task_id import TaskId
-from odradek.streams.records import OutputRecord
+from odradek.streams.records import OutputRecord, RunIterator
 from odradek.streams.runtime.async_operators import AsyncOperators
 from odradek.streams.runtime.checks.join_order_check import JoinOrderCheck
 from odradek.streams.runtime.input_queues import InputQueues
@@ -110,7 +110,7 @@ class RunningTask:
         self.async_calls = AsyncOperators(self.core, has_watermarks=has_watermarks)
         self._join_order = JoinOrderCheck(self.core, self.partitions)
 
-    def add(self, partition: TopicPartition, records: list[ConsumerRecord], positions: Callable[[], Positions]) -> None:
+    def add(self, partition: TopicPartition, records: Sequence[ConsumerRecord], positions: Callable[[], Positions]) -> None:
         """Queue the next records of a partition, except those that have already finished. `positions` are the consumer's."""
         finished = self._inherited.get(partition)
         if finished is not None and records[0].offset < finished.end:
@@ -136,7 +136,8 @@ class RunningTask:
             count_max = min(count_max, self.async_calls.free_slots())
         for topic, run in self.queues.take(count_max, lag_of, now_ms, self.async_calls.blocks if self.async_calls else None):
             self.state.is_dirty = True
-            process(topic, remaining := iter(run), run)
+            remaining = iter(run) if isinstance(run, list) else RunIterator(run)
+            process(topic, remaining, run)
             if self.core.context.is_interrupted:
                 self.queues.put_back([*self.core.expiry.take_postponed(), *remaining])
                 break

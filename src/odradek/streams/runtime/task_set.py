@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
@@ -32,7 +32,6 @@ from odradek.streams.runtime.checks.partitioner_check import PartitionerCheck
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.fault_log import StateFault
 from odradek.streams.runtime.group.membership import Membership, TaskAssignment
-from odradek.streams.runtime.input_queues import by_partition
 from odradek.streams.runtime.internal_topics import report_incompatibility
 from odradek.streams.runtime.positions.offset_metadata import FIRST_COUNT, GIVEN_START, SKIPPED, decode_offset_metadata
 from odradek.streams.runtime.positions.position_topic import PositionTopic
@@ -371,15 +370,15 @@ class TaskSet:
 
     # Input
 
-    def add_records(self, records: list[ConsumerRecord]) -> None:
-        """Queue the result of a poll. The consumer delivers only partitions of running tasks, because all others are paused."""
-        for partition, run in by_partition(records):
-            if self._positions.has_state:
-                self._count_skipped(partition)
-                self._task_of[partition].continued.add(partition)
-            self._task_of[partition].add(partition, run, self.input.offsets_to_commit)
-            self._completeness.on_records(partition, len(run))
-            self.growth_guard.check(self._task_of[partition], partition, run)
+    def add_records(self, partition: TopicPartition, records: Sequence[ConsumerRecord]) -> None:
+        """Queue polled records. The consumer delivers only partitions of running tasks, because all others are paused."""
+        task = self._task_of[partition]
+        if self._positions.has_state:
+            self._count_skipped(partition)
+            task.continued.add(partition)
+        task.add(partition, records, self.input.offsets_to_commit)
+        self._completeness.on_records(partition, len(records))
+        self.growth_guard.check(task, partition, records)
 
     async def check_tombstones(self, tasks: Iterable[RunningTask]) -> None:
         """Call this before the tasks commit."""

@@ -256,6 +256,7 @@ class Worker:
             idle=self._idle,
             cohort=self._cohort,
             repartition_topics=self._repartition_topics,
+            block_topics=self.topology.raw_input_topics(),
             counters=self.counters,
         )
         self._background.spawn(stack, self._history.run())

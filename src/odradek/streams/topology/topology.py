@@ -102,6 +102,11 @@ class Topology:
     def topic_name(self, topic: str) -> str:
         return f"{self.application_id}-{topic}" if topic in self.internal_topics else topic
 
+    def raw_input_topics(self) -> set[str]:
+        """The topics of other producers whose sources pass runs of raw records."""
+        sources = (node for node in self.nodes.values() if isinstance(node, SourceNode) and node.is_raw)
+        return {topic for source in sources for topic in source.topics if topic not in self.internal_topics}
+
     def changelog_topic(self, store: str) -> str:
         return self.source_changelogs.get(store) or f"{self.application_id}-{store}-changelog"
 

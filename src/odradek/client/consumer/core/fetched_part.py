@@ -107,10 +107,10 @@ class FetchedPart:
         return len(self._records) - self._taken
 
     def left(self) -> tuple[bytes | memoryview, Iterable[BatchAt]]:
-        """The data, and the batches in it that have untaken records. The first batch may also contain records that were taken."""
-        if self._taken == len(self._records):
+        """The data, and the batches in it that have untaken records. They may also contain records that were taken."""
+        if self._taken == len(self._records) and not self.aborted:
             return self.data, self._batches
-        # An open batch is no longer in `_batches`.
+        # An open batch is no longer in `_batches`, and neither is a marker that has ended an aborted transaction.
         data = bytes(self.data)
         return data, iterate_batches(data)
 
@@ -147,6 +147,12 @@ class FetchedPart:
             self.next_offset = self._batch_end
         elif count:
             self.next_offset = self._records[self._taken - 1].offset + 1
+
+    def skip_through(self, offset: int) -> None:
+        """Move past the batches up to the one that has this offset. No batch may be open, and no transaction aborted."""
+        while self._batches and self._batches[0].header.base_offset <= offset:
+            self._done_with(self._batches[0].header)
+        self.next_offset = self._batch_end
 
     def take_values(self) -> list[bytes | None]:
         """Take the values of all remaining records without creating record objects.

@@ -23,7 +23,7 @@ from odradek.sql.engines.views.transactions.readers import open_readers
 from odradek.sql.language.catalog.model import WINDOW_COLUMNS, Source
 from odradek.streams import Serde, Streams
 from odradek.streams.processors.node import NodeContext, Process
-from odradek.streams.records import RawRecord
+from odradek.streams.records import RawRecord, remaining_records
 from odradek.streams.serdes.primitives import BYTES
 from odradek.streams.settings import LONG_TRANSACTION_MS
 from odradek.streams.stores.indexed import IndexedSpec
@@ -145,7 +145,7 @@ def _reading(view: View, topic: str, node: NodeContext) -> Process:
             # The records stay in the task's queue.
             node.context.is_interrupted = True
             return
-        batch = list(records)
+        batch = remaining_records(records)
         for reader in readers:
             reader.process(batch)
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple, final
 
 from odradek.client import ClientError, ConsumerRecord, TopicPartition
@@ -33,7 +33,7 @@ _QUIET_S: Final = 1.0
 class _Suspect(NamedTuple):
     task: RunningTask
     partition: TopicPartition
-    records: list[ConsumerRecord]
+    records: Sequence[ConsumerRecord]
     suffix_bytes: int
     declared: KeyPartitioner
 
@@ -46,7 +46,7 @@ class GrowthGuard:
         self,
         topology: Topology,
         running: Mapping[TaskId, RunningTask],
-        on_accepted: Callable[[str, list[ConsumerRecord]], None],
+        on_accepted: Callable[[str, Sequence[ConsumerRecord]], None],
         *,
         is_exactly_once: bool,
     ) -> None:
@@ -62,7 +62,7 @@ class GrowthGuard:
         self._suspects: list[_Suspect] = []
         self._has_suspects = asyncio.Event()
 
-    def check(self, task: RunningTask, partition: TopicPartition, records: list[ConsumerRecord]) -> None:
+    def check(self, task: RunningTask, partition: TopicPartition, records: Sequence[ConsumerRecord]) -> None:
         """Call this before the task can process the records."""
         part, topic = task.core.sub_topology, partition.topic
         source = part.source_for(topic, self._topology)
@@ -80,12 +80,12 @@ class GrowthGuard:
                 return
         self._on_accepted(topic, records)
 
-    def _check_every_key(self, source: SourceNode | None, partition: TopicPartition, records: list[ConsumerRecord]) -> None:
+    def _check_every_key(self, source: SourceNode | None, partition: TopicPartition, records: Sequence[ConsumerRecord]) -> None:
         """All tasks are held, because any of them may join its next record with the misplaced one."""
         if self._misplaced is None and source is not None and source.expected_keys is not None:
             group, count = source.expected_keys
             if partition.partition < count and (
-                count == 1 or keys_fit(records, source.key_serde.window_suffix_bytes, source.partitioner, count, partition.partition)
+                count == 1 or keys_fit(list(records), source.key_serde.window_suffix_bytes, source.partitioner, count, partition.partition)
             ):
                 return
             self._misplaced = MisplacedKey(group)
@@ -93,9 +93,9 @@ class GrowthGuard:
         for task in self._running.values():
             task.is_held = True
 
-    def _fits(self, partitioner: KeyPartitioner, partition: TopicPartition, records: list[ConsumerRecord], suffix_bytes: int) -> bool:
+    def _fits(self, partitioner: KeyPartitioner, partition: TopicPartition, records: Sequence[ConsumerRecord], suffix_bytes: int) -> bool:
         count = self._counts.get(partition.topic)
-        return count is not None and keys_fit(records, suffix_bytes, partitioner, count, partition.partition)
+        return count is not None and keys_fit(list(records), suffix_bytes, partitioner, count, partition.partition)
 
     async def run(self, topics: InternalTopics) -> None:
         """Raises PartitionCountChanged and MisplacedKey."""

@@ -7,7 +7,7 @@ the program places itself.
 from __future__ import annotations
 
 import logging
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from typing import Final, final
 
 from odradek.client import Consumer, ConsumerRecord, TopicPartition
@@ -47,7 +47,7 @@ class PartitionerCheck:
                     f"{node.name} ({node.location}) reads {', '.join(topics)}, but {problem}. Call repartition() before that operator",
                 )
 
-    def sample(self, topic: str, records: list[ConsumerRecord]) -> None:
+    def sample(self, topic: str, records: Sequence[ConsumerRecord]) -> None:
         if topic in self._watched and topic not in self._reported:
             source, count = self._watched[topic]
             sampled = records[:: len(records) // _SAMPLES_PER_BATCH + 1]

@@ -8,12 +8,12 @@ from itertools import chain
 from operator import itemgetter
 from typing import final
 
+from odradek.streams.runtime.batch_scans import size_bytes_of
 from odradek.streams.runtime.checks.history_guard import HistoryGuard
 from odradek.streams.runtime.cohort import SHARED_BYTES_MAX, SHARED_RECORDS_MAX, CohortMember
 from odradek.streams.runtime.commits.guarantees import ExactlyOnce
 from odradek.streams.runtime.commits.steps import CommitSteps, Offsets, committed_offsets
 from odradek.streams.runtime.group.membership import Membership
-from odradek.streams.runtime.output_parts import size_bytes_of
 from odradek.streams.runtime.record_writer import RecordWriter
 from odradek.streams.runtime.running_task import RunningTask
 from odradek.streams.runtime.shared_commit import Share

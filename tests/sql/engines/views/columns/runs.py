@@ -10,13 +10,19 @@ from collections import Counter, defaultdict
 from typing import NamedTuple
 
 from odradek.client import partition_of_key
+from odradek.client.consumer.core.record_block import RecordBlock
+from odradek.records.batch import iterate_batches
+from odradek.records.builder import encode_batch
+from odradek.records.record import Record
 from odradek.streams.assignment.partitions import lay_out_tasks
 from odradek.streams.errors import error_handler
 from odradek.streams.processors.node import TaskEnvironment
 from odradek.streams.processors.task import Task
+from odradek.streams.records import RunIterator
 from odradek.streams.runtime.group.topology_topics import subtopology_topics
 from odradek.streams.settings import StreamsSettings
 from odradek.streams.testing.driver import TopicRecord
+from odradek.tables.gathering import gather
 
 NOW_MS = 1_800_000_000_000
 HANDLERS = {"on_deserialization_error": "deserialization", "on_processing_error": "processing", "on_serialization_error": "production"}
@@ -26,6 +32,16 @@ class Commit(NamedTuple):
     offsets: dict
     metadata: dict
     partition_times: dict
+
+
+def as_fetched(partition, records):
+    """Return the records as the consumer delivers a backlog."""
+    if any(record.timestamp_ms < 0 for record in records):
+        return records
+    encoded = [Record(0, record.timestamp_ms, record.key, record.value, tuple(record.headers)) for record in records]
+    data = encode_batch(encoded, base_offset=records[0].offset)
+    (gathered,) = gather(data, iterate_batches(data), first_offset=0, until_offset=records[-1].offset + 1)
+    return RecordBlock.of(partition, gathered)
 
 
 class Run:
@@ -83,7 +99,9 @@ class Run:
         self._current, start = self._owners[partition], self._positions[partition]
         task, batch = self._tasks[self._current], self.logs[partition][start : start + count]
         task.context.is_interrupted = False
-        task.process(partition.topic, remaining := iter(batch), batch)
+        if partition.topic in self._topology.raw_input_topics() and start % 3 != 1:
+            batch = as_fetched(partition, batch)
+        task.process(partition.topic, remaining := RunIterator(batch), batch)
         self._positions[partition] += len(batch) - len(list(remaining))
 
     def _commit(self, task_id):

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from operator import attrgetter
-from typing import Final, final
+from typing import final
 
 import numpy as np
 import pyarrow as pa
 
-from odradek.sql.engines.adhoc.arrays import arrow_of, binary_array, exact_array, flags_of, python_type_of
-from odradek.sql.engines.adhoc.bulk_decoding import KeyDecoder, ValueDecoder, decoded_runs, has_id_headers, has_scalar_array, value_decoder
+from odradek.sql.engines.adhoc.arrays import exact_array, flags_of, python_type_of
+from odradek.sql.engines.adhoc.bulk_decoding import KeyDecoder, ValueDecoder, decoded_runs, has_scalar_array, value_decoder
 from odradek.sql.engines.adhoc.sources import ColumnBatch
+from odradek.sql.engines.views.columns.record_arrays import METADATA, has_schema_id_headers, key_array, metadata_array, value_array
 from odradek.sql.engines.views.plan import ReadStep
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.formats.codecs import Formats
@@ -20,8 +20,6 @@ from odradek.sql.language.rows.source_rows import timestamp_converter
 from odradek.sql.language.types.sql_types import BIGINT
 from odradek.streams.records import RawRecord
 from odradek.tables.rounded_numbers import may_have_rounded
-
-_METADATA: Final = {"ROWTIME": attrgetter("timestamp_ms"), "ROWPARTITION": attrgetter("partition"), "ROWOFFSET": attrgetter("offset")}
 
 
 def open_decoder(step: ReadStep, formats: Formats) -> SourceDecoder | None:
@@ -51,7 +49,7 @@ def _supported_names(source: Source) -> set[str]:
     """A reader decodes the keys, and its decimals can be negative zeros, which Arrow lacks."""
     keys = {column.name for column in source.schema.keys if python_type_of(column.type)}
     values = {column.name for column in source.schema.values if has_scalar_array(column.type)}
-    return keys | values | _METADATA.keys()
+    return keys | values | METADATA.keys()
 
 
 @final
@@ -70,11 +68,18 @@ class SourceDecoder:
         return decoded_runs(records, self._decode)
 
     def _decode(self, records: Sequence[RawRecord]) -> ColumnBatch | None:
-        if self._uses_registry and has_id_headers(records):
+        if self._uses_registry and has_schema_id_headers(records):
             return None
         arrays: dict[str, pa.Array] = {}
+        # Which records have a row, unless all do.
+        has_row: pa.Array | None = None
+        row_count = len(records)
+
+        def of_rows(array: pa.Array) -> pa.Array:
+            return array if has_row is None else array.filter(has_row)
+
         if self._values is not None:
-            values = binary_array([record.value for record in records])
+            values = value_array(records)
             present = values.drop_null() if values.null_count else values
             decoded = self._values.decode(present)
             if decoded is None:
@@ -82,10 +87,10 @@ class SourceDecoder:
             if values.null_count and self._is_topic:
                 decoded = [array.take(_positions_among_present(values)) for array in decoded]
             elif values.null_count:
-                records = [record for record in records if record.value is not None]
+                has_row, row_count = values.is_valid(), len(present)
             arrays.update(zip(self._values.names, decoded, strict=True))
         if self._keys is not None:
-            keys = self._keys.decode(binary_array([record.key for record in records]))
+            keys = self._keys.decode(of_rows(key_array(records)))
             if keys is None:
                 return None
             arrays.update(keys)
@@ -95,8 +100,8 @@ class SourceDecoder:
                 return None
             arrays["ROWTIME"] = times
         for name in set(self._names) - arrays.keys():
-            arrays[name] = arrow_of(np.fromiter(map(_METADATA[name], records), np.int64, len(records)))
-        return ColumnBatch(len(records), [arrays[name] for name in self._names])
+            arrays[name] = of_rows(metadata_array(records, name))
+        return ColumnBatch(row_count, [arrays[name] for name in self._names])
 
     def _extracted_times(self, arrays: dict[str, pa.Array]) -> pa.Array | None:
         assert self._source.timestamp is not None
