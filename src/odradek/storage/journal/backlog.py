@@ -12,14 +12,14 @@ mypyc compiles this module.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, Generic, TypeVar, final
 
 from mypy_extensions import i64
 
 from odradek.storage.files.disk_steps import DiskSteps, SubmitCall
 
-if TYPE_CHECKING:
-    from odradek.storage.log.log import Log
+# A backlog only hands its log back to the journal.
+AnyLog = TypeVar("AnyLog")
 
 # A disk writes this much in about the time of one sync.
 LOG_BYTES_MAX: Final = 512 << 10
@@ -27,22 +27,22 @@ DIRECTORY_BYTES_MAX: Final = 16 << 20
 
 
 @final
-class DirectoryBacklog:
+class DirectoryBacklog(Generic[AnyLog]):
     """The logs of one directory that wait for a round."""
 
     __slots__ = ("cut", "logs", "on_waiting", "size", "submit_call")
 
-    def __init__(self, cut: Callable[[LogBacklog, int], DiskSteps]) -> None:
+    def __init__(self, cut: Callable[[LogBacklog[AnyLog], int], DiskSteps]) -> None:
         """`cut` durably voids a log's journal entries from an offset on, or raises OSError."""
         self.cut = cut
-        self.logs: list[LogBacklog] = []
+        self.logs: list[LogBacklog[AnyLog]] = []
         self.size: i64 = 0
         # Called when the first log starts to wait. While it is None, nothing runs rounds, and no log waits for one.
         self.on_waiting: Callable[[], None] | None = None
         # Runs the syncs of truncations in threads. While it is None, a truncation waits for the disk.
         self.submit_call: SubmitCall | None = None
 
-    def take(self) -> list[LogBacklog]:
+    def take(self) -> list[LogBacklog[AnyLog]]:
         """Remove and return the waiting logs."""
         logs, self.logs = self.logs, []
         self.size = 0
@@ -52,7 +52,7 @@ class DirectoryBacklog:
 
 
 @final
-class LogBacklog:
+class LogBacklog(Generic[AnyLog]):
     """The writes of one log that no round has taken yet."""
 
     __slots__ = (
@@ -67,7 +67,7 @@ class LogBacklog:
         "start_offset",
     )
 
-    def __init__(self, directory: DirectoryBacklog, log: Log) -> None:
+    def __init__(self, directory: DirectoryBacklog[AnyLog], log: AnyLog) -> None:
         self.directory = directory
         self.log = log
         self.is_waiting = False

@@ -64,7 +64,7 @@ class Journal:
         # Set when a round did not fit on the disk, and cleared by a retirement.
         self._is_short_of_space = False
         # The logs that have entries or cuts, each with the last round that had started when it got one.
-        self._dependent_logs: dict[LogBacklog, int] = {}
+        self._dependent_logs: dict[LogBacklog[Log], int] = {}
         # What an earlier process has left for the logs that are not open yet.
         self.unreplayed: dict[TopicPartition, JournaledLog] = {}
         self._found_cuts: set[tuple[Uuid | None, int]] = set()
@@ -179,7 +179,7 @@ class Journal:
         yield partial(self._filesystem.fsync_directory, self.directory.path)
         self._departures = {partition: departure for partition, departure in self._departures.items() if departure[1] > count}
 
-    def _cut(self, backlog: LogBacklog, offset: int) -> DiskSteps:
+    def _cut(self, backlog: LogBacklog[Log], offset: int) -> DiskSteps:
         """Even without entries, the log needs the cut: it makes the next start sync the truncation after a crash."""
         held = backlog.log
         if held.topic_id is None:
@@ -218,7 +218,7 @@ class Journal:
             begun.file = self._file_for(begun.number)
         return begun
 
-    def _add_entry(self, begun: Round, backlog: LogBacklog) -> bool:
+    def _add_entry(self, begun: Round, backlog: LogBacklog[Log]) -> bool:
         parts = backlog.parts
         topic_id = backlog.log.topic_id
         if parts is None or topic_id is None:
@@ -233,7 +233,7 @@ class Journal:
         self._dependent_logs[backlog] = begun.number
         return True
 
-    def _add_segment_sync(self, begun: Round, backlog: LogBacklog) -> None:
+    def _add_segment_sync(self, begun: Round, backlog: LogBacklog[Log]) -> None:
         flushes = begun.flushes
         if flushes is None:
             flushes = begun.flushes = LogFlushes(self.directory)

@@ -23,14 +23,14 @@ class Retirement:
     Call `prepare` for each of `logs`, run and end `flushes`, and call `remove` only if all of that has succeeded.
     """
 
-    def __init__(self, filesystem: FileSystem, directory: LogDirectory, contents: JournalContents, logs: list[LogBacklog]) -> None:
+    def __init__(self, filesystem: FileSystem, directory: LogDirectory, contents: JournalContents, logs: list[LogBacklog[Log]]) -> None:
         self._filesystem = filesystem
         self._path = directory.path
         self.contents = contents
         self.logs = logs
         self.flushes = LogFlushes(directory)
 
-    def prepare(self, backlog: LogBacklog) -> bool:
+    def prepare(self, backlog: LogBacklog[Log]) -> bool:
         """Add the log's flush. Returns False if the log cannot be flushed now."""
         held = backlog.log
         if held.is_half_cut:

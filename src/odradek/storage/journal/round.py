@@ -14,6 +14,7 @@ from odradek.storage.journal.backlog import LogBacklog
 from odradek.storage.journal.journal_file import JournalFile
 from odradek.storage.journal.layout import encode_round
 from odradek.storage.journal.log_flushes import LogFlushes
+from odradek.storage.log.log import Log
 
 
 @final
@@ -35,19 +36,19 @@ class Round:
         "unstarted",
     )
 
-    def __init__(self, filesystem: FileSystem, directory: str, number: int, logs: list[LogBacklog]) -> None:
+    def __init__(self, filesystem: FileSystem, directory: str, number: int, logs: list[LogBacklog[Log]]) -> None:
         self._filesystem = filesystem
         self._directory = directory
         self.number = number
         self.logs = logs
         # The logs that have an entry, the entries' bytes, and their file.
-        self.journaled: list[LogBacklog] = []
+        self.journaled: list[LogBacklog[Log]] = []
         self.parts: list[bytes | memoryview] = []
         self.size = 0
         self.file: JournalFile | None = None
         # The syncs of segments, and the logs whose sync could not start.
         self.flushes: LogFlushes | None = None
-        self.unstarted: list[LogBacklog] = []
+        self.unstarted: list[LogBacklog[Log]] = []
         # What kept the entries from becoming durable. Unless `is_disk_failed`, it is a shortage.
         self.error: OSError | None = None
         self.is_disk_failed = False

@@ -468,7 +468,7 @@ class Log(ReadableLog):
         """Whether the log and its file names are durable and unchanged, so that closing it barely waits for the disk."""
         return not self.tail.is_ready and not self._writer.has_new_names and self.leader_epochs.is_settled(self.log_end_offset)
 
-    def use_journal(self, backlog: LogBacklog | None) -> None:
+    def use_journal(self, backlog: LogBacklog[Log] | None) -> None:
         """Pass the writes to `backlog` from now on. Its next round syncs what is not durable yet."""
         self.tail.backlog = backlog
         self.tail.is_synced = False

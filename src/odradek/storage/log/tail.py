@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from threading import Lock
-from typing import Final, Protocol, final
+from typing import Any, Final, Protocol, final
 
 from librt.strings import BytesWriter
 from mypy_extensions import i64, mypyc_attr
@@ -253,7 +253,7 @@ class LogTail:
         self.durable_end_offset: i64 = 0
         # Whether records count only once they are durable. False with `write.caching`, and for a log without a journal.
         self.is_synced = False
-        self.backlog: LogBacklog | None = None
+        self.backlog: LogBacklog[Any] | None = None
         # Whether the next synced write is the first since a truncation. The journal could not continue the segments: the truncation may not
         # be durable, and may have left their end in a gap.
         self.is_truncated = False
