@@ -191,3 +191,33 @@ def test_new_standard_query_keeps_null_in_protobuf(sql, broker, is_standard):
 
     eventually(lambda: read(sql, "SELECT id, n FROM copied ORDER BY id")[0], [(1, None if is_standard else 0), (2, 0)])
     assert ("Protobuf writes NULL" in " ".join([*created.warnings, *replaced.warnings])) != is_standard
+
+
+def test_standard_insert_rejects_a_null_that_protobuf_would_lose(sql, broker):
+    columns = "(id INT, n INT, tags ARRAY<INT>, inner_part STRUCT<a INT>)"
+    sql.execute(f"CREATE STREAM plain {columns} WITH (KAFKA_TOPIC='{broker.create_topic()}', VALUE_FORMAT='PROTOBUF_NOSR')")
+    sql.execute(
+        f"CREATE STREAM nullable {columns} WITH (KAFKA_TOPIC='{broker.create_topic()}', VALUE_FORMAT='PROTOBUF_NOSR', "
+        "VALUE_PROTOBUF_NULLABLE_REPRESENTATION='OPTIONAL')"
+    )
+    sql.execute("INSERT INTO plain (id, n) VALUES (1, NULL)")
+    sql.execute("SET 'ksql.dialect' = 'standard'")
+
+    for target, value in [("plain (n)", "NULL"), ("plain (inner_part)", "STRUCT(a := NULL::int)"), ("nullable (tags)", "NULL")]:
+        with pytest.raises(SqlError, match="cannot store NULL"):
+            sql.execute(f"INSERT INTO {target} VALUES ({value})")
+    sql.execute("INSERT INTO plain (id, inner_part) VALUES (2, NULL)")
+    sql.execute("INSERT INTO nullable (id, n) VALUES (3, NULL)")
+
+    assert read(sql, "SELECT id, n, inner_part FROM plain")[0] == [(1, 0, None), (2, 0, None)]
+    assert read(sql, "SELECT id, n FROM nullable")[0] == [(3, None)]
+
+
+def test_standard_insert_query_fails_at_a_null_that_protobuf_would_lose(sql, broker):
+    sql.execute(f"CREATE STREAM s (n INT) WITH (KAFKA_TOPIC='{broker.create_topic()}', VALUE_FORMAT='JSON')")
+    sql.execute(f"CREATE STREAM plain (n INT) WITH (KAFKA_TOPIC='{broker.create_topic()}', VALUE_FORMAT='PROTOBUF_NOSR')")
+    sql.execute("SET 'ksql.dialect' = 'standard'")
+    query_id = create(sql, "INSERT INTO plain SELECT n FROM s EMIT CHANGES")
+    sql.execute("INSERT INTO s VALUES (NULL)")
+
+    assert "COALESCE" in error_of(sql, query_id, "cannot store NULL")

@@ -12,7 +12,9 @@ from odradek.sql.language.analysis.scopes import required_type, scope_of
 from odradek.sql.language.catalog.catalog import Catalog
 from odradek.sql.language.catalog.model import PSEUDO_NAMES, ROWTIME, Source
 from odradek.sql.language.codegen.compiler import constant_value
+from odradek.sql.language.dialect import Dialect
 from odradek.sql.language.expressions.coercion import CoercionError
+from odradek.sql.language.formats.protobuf_nulls import check_nulls, may_lose_nulls
 from odradek.sql.language.functions.registry import Functions
 from odradek.sql.language.syntax.expressions import ColumnRef, Expression, walk
 from odradek.sql.language.syntax.formatting import format_expression
@@ -21,6 +23,7 @@ from odradek.sql.language.syntax.statements import InsertValues
 from odradek.sql.language.types.schema import Column
 from odradek.sql.language.types.sql_types import DATE, STRING, TIME, TIMESTAMP, ArrayType, MapType, SqlType, StructType, backquoted
 
+_OMITTED: Final = object()
 _TIME_FORMATS: Final[dict[SqlType, str]] = {
     TIMESTAMP: ". Timestamp format must be yyyy-mm-ddThh:mm:ss[.S]",
     TIME: ". Time format must be hh:mm:ss[.S]",
@@ -147,6 +150,7 @@ def row_encoder(source: Source, env: Environment) -> Callable[[Mapping[str, Any]
     write_key = env.formats.writer(source.key_format, keys, topic, True, use_latest=True) if keys else None
     write_value = env.formats.writer(source.value_format, values, topic, False, use_latest=True)
     required = [column for column in source.schema.columns if column.is_required]
+    check_key, check_value = _null_check(source, env, is_key=True), _null_check(source, env, is_key=False)
 
     def encode(row: Mapping[str, Any]) -> InsertRecord:
         if source.kind == "TABLE" and (missing := [key.name for key in keys if key.name not in row]):
@@ -163,8 +167,22 @@ def row_encoder(source: Source, env: Environment) -> Callable[[Mapping[str, Any]
         except FormatError as error:
             raise FormatError(f"Could not serialize key: {error.message}") from error
         try:
-            return InsertRecord(topic, key_bytes, write_value(tuple([row.get(column.name) for column in values])), timestamp)
+            value_bytes = write_value(tuple([row.get(column.name) for column in values]))
         except FormatError as error:
             raise FormatError(f"Could not serialize value: {error.message}") from error
+        if check_key is not None:
+            check_key(row, key_bytes)
+        if check_value is not None:
+            check_value(row, value_bytes)
+        return InsertRecord(topic, key_bytes, value_bytes, timestamp)
 
     return encode
+
+
+def _null_check(source: Source, env: Environment, *, is_key: bool) -> Callable[[Mapping[str, Any], bytes | None], None] | None:
+    """Only a stated NULL is checked. An omitted column gets its field's default, as it would get a column's DEFAULT."""
+    spec, columns = (source.key_format, source.schema.keys) if is_key else (source.value_format, source.schema.values)
+    if not (may_lose_nulls(spec) and Dialect.of(env.settings).is_standard):
+        return None
+    read = env.formats.reader(spec, columns, source.topic, is_key)
+    return lambda row, data: check_nulls([row.get(column.name, _OMITTED) for column in columns], data, read, columns)

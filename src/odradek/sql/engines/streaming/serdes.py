@@ -12,6 +12,7 @@ import msgspec
 from odradek.serde.frame import without_schema_header
 from odradek.sql.language.catalog.model import WindowInfo
 from odradek.sql.language.formats.codecs import Formats
+from odradek.sql.language.formats.protobuf_nulls import check_nulls, may_lose_nulls
 from odradek.sql.language.formats.spec import FormatSpec
 from odradek.sql.language.types.schema import Column
 from odradek.sql.language.types.sql_types import NUMERIC, ArrayType, DecimalType, MapType, Row, SqlType, StructType, nested_types
@@ -32,7 +33,7 @@ class FormatSerde(Serde[Any]):
     def encoder(self, use: SerdeUse) -> Callable[[Row], Any]:
         if use.is_key and not self.columns:
             return _ignore
-        write = self.formats.writer(self.spec, self.columns, use.topic, use.is_key)
+        write = self._writer(use)
         if use.is_key and use.context is None and self.spec.name != "KAFKA":
             # A store needs bytes even for a key that was read as a null column.
             return lambda key: write(key) or b""
@@ -45,6 +46,19 @@ class FormatSerde(Serde[Any]):
             return write(row)
 
         return encode
+
+    def _writer(self, use: SerdeUse) -> Callable[[Row], bytes | None]:
+        write = self.formats.writer(self.spec, self.columns, use.topic, use.is_key)
+        if not (self.formats.checks_nulls and may_lose_nulls(self.spec)):
+            return write
+        read = self.formats.reader(self.spec, self.columns, use.topic, use.is_key)
+
+        def write_checked(row: Row) -> bytes | None:
+            data = write(row)
+            check_nulls(row, data, read, self.columns)
+            return data
+
+        return write_checked
 
     def decoder(self, use: SerdeUse) -> Callable[[bytes], Row | None]:
         context, is_ignored = use.context, use.is_key and not self.columns

@@ -36,6 +36,7 @@ from odradek.sql.language.formats.plain_formats import (
     text_reader,
     text_writer,
 )
+from odradek.sql.language.formats.protobuf_nulls import PROTOBUF_NULLS
 from odradek.sql.language.formats.registered_formats import RegisteredFormat, subject_of
 from odradek.sql.language.formats.registry import SchemaRegistry
 from odradek.sql.language.formats.schema_types import decoder_of, encoder_of
@@ -93,6 +94,8 @@ class Formats:
         self.registry, self.truncates = registry, truncates
         # See `JsonRules`. These two apply only to values, because another key would be another row.
         self.keeps_json = self.is_inferred = False
+        # Whether a query fails at a NULL that its Protobuf output would lose.
+        self.checks_nulls = False
 
     def _with(self, **changes: bool) -> Formats:
         if all(getattr(self, name) == value for name, value in changes.items()):
@@ -110,7 +113,9 @@ class Formats:
         return self._with(checks_doubles=dialect.is_standard, keeps_json=dialect.is_standard)
 
     def for_stored_query(self, defaults: Collection[str]) -> Formats:
-        return self._with(checks_doubles=DOUBLE_RANGE in defaults, keeps_json=JSON_TEXT in defaults)
+        return self._with(
+            checks_doubles=DOUBLE_RANGE in defaults, keeps_json=JSON_TEXT in defaults, checks_nulls=PROTOBUF_NULLS in defaults
+        )
 
     def for_inferred_columns(self) -> Formats:
         """For a view of an undeclared topic in the standard dialect."""

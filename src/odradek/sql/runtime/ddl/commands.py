@@ -21,6 +21,7 @@ from odradek.sql.language.catalog.plan import Aggregate, Join, QueryPlan, Write,
 from odradek.sql.language.dialect import Dialect
 from odradek.sql.language.formats.double_range import DOUBLE_RANGE, has_doubles_as_text
 from odradek.sql.language.formats.json_coercion import JSON_TEXT
+from odradek.sql.language.formats.protobuf_nulls import PROTOBUF_NULLS, may_lose_nulls
 from odradek.sql.language.syntax.statements import (
     AlterSkips,
     AlterSource,
@@ -300,6 +301,8 @@ def _insert(statement: InsertSelect, text: str, catalog: Catalog, facts: Facts, 
     query_id = f"INSERTQUERY_{number}" if own_id is None else _checked_id(own_id.upper(), catalog)
     # The sink's TIMESTAMP property says how to read it. As in ksqlDB, it does not set the timestamps of inserted records.
     plan = persistent_plan(fitted_to(sink, plan_persistent(statement.query, name, catalog, facts)), replace(sink, timestamp=None))
+    if may_lose_nulls(sink.key_format) or may_lose_nulls(sink.value_format):
+        facts.adopts(PROTOBUF_NULLS, applies=facts.dialect.is_standard)
     query = PersistentQuery(query_id, "INSERT", text, plan.sources, name, plan)
     message = f"Created query with ID {query_id}"
     return Command(catalog, command_id("stream", name, "create"), message, start=query, notices=_join_notices(plan))
