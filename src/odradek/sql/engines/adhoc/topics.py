@@ -7,7 +7,7 @@ Only a table reads past them, with `appended`.
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import aclosing
 from typing import Final, TypeAlias, final
 
@@ -36,6 +36,8 @@ from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.catalog.skips import short_topic_id
 
 Ranges: TypeAlias = Mapping[TopicPartition, OffsetRange]
+# Returns the part of a topic's offsets that holds its current rows.
+CurrentRanges: TypeAlias = Callable[[str, Ranges], Awaitable[Ranges]]
 
 # The timeout of each request, including its retries.
 TIMEOUT_S: Final = 30
@@ -51,13 +53,16 @@ _NAME_LENGTH_MAX: Final = 249
 class Topics:
     """The methods block, and raise ClientError if the cluster fails or denies a request."""
 
-    def __init__(self, admin: AdminClient, bridge: LoopBridge, run: Run, cache: ColumnCache | None = None) -> None:
+    def __init__(
+        self, admin: AdminClient, bridge: LoopBridge, run: Run, cache: ColumnCache | None = None, current: CurrentRanges | None = None
+    ) -> None:
         self.cache = cache or ColumnCache(0)
         # The offsets whose records a sample must have.
         self.sampled_offsets: Mapping[TopicPartition, Sequence[int]] = {}
         self._admin = admin
         self._bridge = bridge
         self._run = run
+        self._current = current
         self._ranges: dict[str, Ranges] = {}
         self._log_states: dict[str, LogStates] = {}
         self._ids: dict[str, str] = {}
@@ -131,7 +136,8 @@ class Topics:
         partitions = [TopicPartition(topic, index) for index in sorted(described.partitions)]
         starts = await self._listed(EARLIEST_TIMESTAMP, partitions)
         ends = await PartitionReader(self._admin.requester, TIMEOUT_S).ends(partitions)
-        return {partition: OffsetRange(starts[partition], ends[partition]) for partition in partitions}
+        ranges = {partition: OffsetRange(starts[partition], ends[partition]) for partition in partitions}
+        return ranges if self._current is None else await self._current(topic, ranges)
 
     async def _listed(self, timestamp_ms: int, partitions: list[TopicPartition]) -> dict[TopicPartition, int]:
         return (await self._admin.requester.ask(ListOffsets(timestamp_ms), partitions, Deadline.after(TIMEOUT_S))).all()

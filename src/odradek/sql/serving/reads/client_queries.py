@@ -61,6 +61,7 @@ from odradek.sql.runtime.server.settings import (
     SqlSettings,
 )
 from odradek.sql.runtime.server.state import State
+from odradek.sql.runtime.server.truncations import Truncations
 from odradek.sql.runtime.server.visibility import allows
 from odradek.sql.serving.reads.bound_queries import UsedColumns
 from odradek.sql.serving.reads.clearances import Clearances
@@ -612,6 +613,7 @@ class ClientQueries:
             admin=services.cluster.admin,
             user=permissions.caller.principal,
             column_cache=services.column_cache,
+            current_ranges=Truncations(services).without_old_rows,
             plans=self.plans,
             planned=None if planned.plan.columns is None else planned,
             shared_views=statement.shared_views,

@@ -27,7 +27,7 @@ from odradek.sql.engines.adhoc.skipped_records import SkippedRecords
 from odradek.sql.engines.adhoc.sources import Source, UnknownSource
 from odradek.sql.engines.adhoc.topic_access import TopicGuard, TopicNames, find_topic
 from odradek.sql.engines.adhoc.topic_source import TopicSource
-from odradek.sql.engines.adhoc.topics import Topics
+from odradek.sql.engines.adhoc.topics import CurrentRanges, Topics
 from odradek.sql.engines.columnar.space import CopySpace
 from odradek.sql.engines.duck.storage import rows_of
 from odradek.sql.engines.views.event_time.late_records import ViewLateness
@@ -77,6 +77,7 @@ class QueryContext:
     # One user's queries reuse a DuckDB database. With None, the query opens a new one.
     user: str | None = None
     column_cache: ColumnCache | None = None
+    current_ranges: CurrentRanges | None = None
     plans: PlanCache = field(default_factory=PlanCache)
     guard: TopicGuard = field(default_factory=TopicGuard)
     scan_table: Callable[[str, Bounds], StateScan] = lambda name, bounds: StateScan()
@@ -156,7 +157,7 @@ class _RunningQuery:
             context.memory_bytes, is_strict=context.is_strict, is_preview=_is_preview(query), rejects_faults=context.rejects_faults
         )
         self._bridge = LoopBridge(self._loop, self._run)
-        self._topics = Topics(context.admin, self._bridge, self._run, context.column_cache)
+        self._topics = Topics(context.admin, self._bridge, self._run, context.column_cache, context.current_ranges)
         self._topic_names = TopicNames(self._topics, context.guard)
         self._thread = ThreadPoolExecutor(1, "odradek sql query")
         self._topic_sources: dict[str, TopicSource] = {}

@@ -25,6 +25,7 @@ from odradek.sql.runtime.server.cluster import as_sql_errors
 from odradek.sql.runtime.server.errors import NotRepeatable
 from odradek.sql.runtime.server.permissions import Permissions, check_login
 from odradek.sql.runtime.server.services import Services
+from odradek.sql.runtime.server.truncations import Truncations
 from odradek.sql.runtime.server.writer import Writer
 from odradek.sql.serving.sessions.definitions import Definitions
 
@@ -66,6 +67,7 @@ class Transaction:
         self.definitions = Definitions(services, writer, permissions)
         self._services, self._queries, self._permissions = services, queries, permissions
         self._cluster = services.cluster
+        self._truncations = Truncations(services)
         self._transactional_id = f"{services.settings.topic_prefix}insert_{uuid.uuid4().hex}"
         self._file: tempfile.SpooledTemporaryFile[bytes] | None = None
         self._size_bytes = 0
@@ -193,19 +195,22 @@ class Transaction:
                 if await self._changes_nothing():
                     return []
                 old_ends = {topic: await self._ends(topic) for topic in self.truncated}
-                if self.records == 1:
+                if self.records == 1 and not self.truncated:
                     delivery = await send_record(self._cluster.producer, next(self._batches())[0])
                     outcome = unknown
                     await asyncio.wait_for(delivery, self._cluster.timeout_s)
                 elif self.records:
                     async with self._new_producer() as producer, producer.transaction():
                         ends = await self._send_all(producer)
+                        for topic, offsets in old_ends.items():
+                            await self._truncations.record(producer, topic, offsets, ends)
                         outcome = unknown
                     warnings = await self._await_visible(ends)
                 outcome = "The new rows were written, but TRUNCATE may not have deleted the old ones."
                 for topic, offsets in old_ends.items():
                     self._permissions.caller.audit("DELETE", "TOPIC", topic)
                     (await self._cluster.admin.delete_records(offsets)).all()
+                    await self._truncations.forget(topic, offsets)
             return warnings
         except SqlError as error:
             error.message = f"{error.message.removesuffix('.')}. {outcome}"

@@ -1,0 +1,34 @@
+"""TRUNCATE and the rows that its transaction inserts take effect together."""
+
+import asyncio
+
+import psycopg
+import pytest
+
+from odradek.client import Admin, AdminClient
+
+
+@pytest.mark.parametrize("new_rows", [[3], [3, 4]])
+def test_query_during_the_commit_of_truncate_sees_only_the_new_rows(kafka, port, monkeypatch, new_rows):
+    table, seen, delete_records = f"reloaded_{len(new_rows)}", [], AdminClient.delete_records
+
+    def run(text):
+        with psycopg.connect(host="127.0.0.1", port=port, user="ada", dbname="standard") as connection:
+            cursor = connection.execute(text)
+            return [n for (n,) in cursor] if cursor.description else None
+
+    async def query_and_delete(admin, offsets):
+        seen.append(await asyncio.to_thread(run, f"SELECT n FROM {table} ORDER BY n"))
+        return await delete_records(admin, offsets)
+
+    async def group_ids():
+        async with Admin(kafka.bootstrap) as admin:
+            return str(await admin.list_groups())
+
+    run(f"CREATE TABLE {table} (n int); INSERT INTO {table} VALUES (1), (2)")
+    monkeypatch.setattr(AdminClient, "delete_records", query_and_delete)
+    run(f"TRUNCATE {table}; INSERT INTO {table} VALUES " + ", ".join(f"({n})" for n in new_rows))
+
+    assert seen == [new_rows]
+    assert run(f"SELECT n FROM {table} ORDER BY n") == new_rows
+    assert table not in asyncio.run(group_ids())
