@@ -260,10 +260,13 @@ def test_catalog_query_warns_if_it_computes_values(connection, notices, query, w
     assert ["DuckDB's rules" in one for one in notices] == [True] * warns
 
 
-def test_plain_table_warns_of_each_widened_column(connection, notices):
-    connection.execute("CREATE TABLE widened (a smallint, b varchar(6), c varchar, d uuid, e real, f int, g timestamp(6))")
-    connection.execute("DROP TABLE widened")
-    assert [one.split()[2] for one in notices] == ["a", "b", "d"]
+def test_only_a_stream_over_a_topic_warns_of_each_widened_column(connection, notices):
+    columns = "(a smallint, b varchar(6), c varchar, d uuid, e real, f int, g timestamp(6))"
+    connection.execute(f"CREATE TABLE narrow {columns}")
+    connection.execute("DROP TABLE narrow")
+    connection.execute(f"CREATE STREAM widened {columns} WITH (KAFKA_TOPIC='widened', VALUE_FORMAT='JSON', PARTITIONS=1)")
+    connection.execute("DROP STREAM widened")
+    assert [notice.split()[2] for notice in notices if "not rounded" in notice] == ["a", "b", "d"]
 
 
 def test_cascade_reports_what_it_drops(connection, notices):

@@ -207,6 +207,10 @@ class Facts:
         """False for a table whose `real` columns an earlier release has declared as doubles. Call this only if it has one."""
         return bool(self._answer("reals", lambda: not self.is_replay))
 
+    def keeps_narrow_types(self) -> bool:
+        """False for a plain table whose columns an earlier release has widened. Call this only if it has such a column."""
+        return bool(self._answer("narrow-types", lambda: not self.is_replay))
+
     def keeps_source_order(self) -> bool:
         """False for a table that an earlier release has declared with its key first. Call this only where the two orders differ."""
         return bool(self._answer("source-order", lambda: not self.is_replay))

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from odradek.sql.engines.streaming.environment import Environment
+from odradek.sql.engines.streaming.narrow_types import narrowing
 from odradek.sql.errors import FormatError, NotFound, Position, SqlError, nearest
 from odradek.sql.language.analysis.scopes import required_type, scope_of
 from odradek.sql.language.catalog.catalog import Catalog
@@ -150,6 +151,7 @@ def row_encoder(source: Source, env: Environment) -> Callable[[Mapping[str, Any]
     write_key = env.formats.writer(source.key_format, keys, topic, True, use_latest=True) if keys else None
     write_value = env.formats.writer(source.value_format, values, topic, False, use_latest=True)
     required = [column for column in source.schema.columns if column.is_required]
+    narrowings = {column.name: narrowing(column) for column in source.schema.columns if column.narrow_type and source.is_plain_table}
     check_key, check_value = _null_check(source, env, is_key=True), _null_check(source, env, is_key=False)
 
     def encode(row: Mapping[str, Any]) -> InsertRecord:
@@ -158,6 +160,8 @@ def row_encoder(source: Source, env: Environment) -> Callable[[Mapping[str, Any]
         for column in required:
             if row.get(column.name) is None:
                 raise NullKey(f'The column "{column.standard_name}" is NOT NULL, but the row has no value for it.')
+        if narrowings:
+            row = {**row, **{name: narrow(row[name]) for name, narrow in narrowings.items() if row.get(name) is not None}}
         timestamp = row.get(ROWTIME.name)
         if timestamp is not None and timestamp < 0:
             raise SqlError(f"Invalid timestamp: {timestamp}. Timestamp should always be non-negative or null.")

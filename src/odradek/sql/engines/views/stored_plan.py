@@ -104,7 +104,7 @@ CLASSES: Final[Mapping[str, type]] = {
 }
 _NOT_STORED: Final[Mapping[type, tuple[str, ...]]] = {
     model.Source: ("is_detached", "staleness_limit_ms", "has_source_order", "upstream", "other_topics", "skips_errors", "skipped"),
-    schema.Column: ("source_type", "has_all_labels", "is_required"),
+    schema.Column: ("source_type", "has_all_labels", "narrow_type", "is_required"),
     expressions.Cast: ("is_text", "is_varchar", "size"),
     expressions.ColumnRef: ("may_be_row",),
 }

@@ -18,7 +18,7 @@ from odradek.sql.language.syntax.query_forms import RECORD_FUNCTIONS, records_of
 from odradek.sql.language.syntax.row_counts import row_count
 from odradek.sql.language.syntax.row_forms import as_filter
 from odradek.sql.language.syntax.standard_parser import PAIR_FUNCTIONS, SET_FUNCTIONS, StandardParser
-from odradek.sql.language.syntax.standard_types import at_narrow_type
+from odradek.sql.language.syntax.standard_types import narrow_type
 from odradek.sql.language.syntax.table_samples import SAMPLING_METHODS, parse_sample
 from odradek.sql.language.syntax.time_windows import at_time_window, parse_time_window
 from odradek.sql.language.types.sql_types import INTEGER, SqlType
@@ -403,7 +403,7 @@ class QueryParser:
         cursor = self._cursor
         cursor.name()
         label = cursor.label()
-        if at_narrow_type(cursor):
+        if narrow_type(cursor) is not None:
             raise NotSupported(f"The type of `{label}` is not supported in a column definition list.", cursor.position, "Use a wider type.")
         return label, cursor.sql_type()
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from odradek.changes.source_types import SourceType
 from odradek.sql.language.types import sql_types as t
 
 if TYPE_CHECKING:
@@ -35,6 +36,9 @@ SPELLINGS: Final[dict[str, tuple[str, t.SqlType]]] = {
     }.items()
     for spelling in names.split()
 }
+_TIMES: Final = ("time", "timestamp", "timestamptz", "interval")
+_TIME_DIGITS: Final = 6
+_SOURCE_NAMES: Final = {"bpchar": "char", "float4": "real"}
 
 
 def type_name(cursor: Cursor) -> tuple[str, tuple[int, ...]] | None:
@@ -61,16 +65,17 @@ def declared_type(name: str, sizes: tuple[int, ...]) -> t.SqlType:
     return t.DecimalType(*(*sizes, 0)[:2]) if name == "numeric" and sizes else SPELLINGS[name.upper()][1]
 
 
-def at_real(cursor: Cursor) -> bool:
-    start, (name, _) = cursor.index, type_name(cursor) or ("", ())
+def narrow_type(cursor: Cursor) -> str | None:
+    """The type at the cursor as the text of a `SourceType`, if PostgreSQL would round, pad, limit or normalize its values."""
+    start, (name, sizes) = cursor.index, type_name(cursor) or ("", ())
+    # Without a length, `char` is `char(1)`, and `bpchar` has any length.
+    if name == "bpchar" and cursor.peek(-1).key in ("CHAR", "CHARACTER"):
+        sizes = (1,)
     is_array = cursor.at("[") or cursor.at("ARRAY")
     cursor.index = start
-    return name == "float4" and not is_array
-
-
-def at_narrow_type(cursor: Cursor) -> bool:
-    start, (name, sizes) = cursor.index, type_name(cursor) or ("", ())
-    cursor.index = start
-    if name == "varchar":
-        return bool(sizes)
-    return name in ("int2", "float4", "bpchar", "uuid") or (name != "numeric" and sizes not in ((), (6,)))
+    length = sizes[0] if sizes else None
+    is_limited = name == "varchar" and length is not None
+    is_rounded = name in _TIMES and length is not None and length < _TIME_DIGITS
+    if not (is_limited or is_rounded or name in ("int2", "float4", "bpchar", "uuid")):
+        return None
+    return str(SourceType(_SOURCE_NAMES.get(name, name), length, is_array=is_array))

@@ -18,7 +18,7 @@ from odradek.sql.language.syntax.expressions import Expression, Literal
 from odradek.sql.language.syntax.queries import AllColumns, Duration, Select, Subquery
 from odradek.sql.language.syntax.query_parser import QueryParser
 from odradek.sql.language.syntax.sink_parser import at_sink, parse_sink
-from odradek.sql.language.syntax.standard_types import at_narrow_type, at_real
+from odradek.sql.language.syntax.standard_types import narrow_type
 from odradek.sql.language.syntax.statements import SourceKind, Statement
 from odradek.sql.language.syntax.watermarks import WatermarkClause, watermark_clause
 from odradek.sql.language.types import sql_types
@@ -141,12 +141,11 @@ class StatementParser:
     def _column(self) -> ast.ColumnDefinition:
         cursor = self._cursor
         position, name, label = cursor.position, cursor.name(), cursor.label() if cursor.is_standard else None
-        is_widened = cursor.is_standard and at_narrow_type(cursor)
-        is_real = cursor.is_standard and at_real(cursor)
+        written_type = narrow_type(cursor) if cursor.is_standard else None
         sql_type, is_required = cursor.sql_type(), cursor.accept("NOT", "NULL")
         column = self._constrained(name, sql_type, position)
         is_required = is_required or cursor.accept("NOT", "NULL")
-        return replace(column, label=label, is_widened=is_widened, is_real=is_real, is_required=is_required)
+        return replace(column, label=label, narrow_type=written_type, is_required=is_required)
 
     def _table_element(self) -> ast.ColumnDefinition | _KeyConstraint | WatermarkClause:
         cursor = self._cursor
@@ -410,8 +409,9 @@ class StatementParser:
         cursor = self._cursor
         cursor.expect("ADD")
         cursor.accept("COLUMN")
-        position = cursor.position
-        column = ast.ColumnDefinition(cursor.name(), cursor.sql_type(), position=position)
+        position, name = cursor.position, cursor.name()
+        written_type = narrow_type(cursor) if cursor.is_standard else None
+        column = ast.ColumnDefinition(name, cursor.sql_type(), narrow_type=written_type, position=position)
         if cursor.at("NOT", "NULL") or cursor.at("DEFAULT"):
             message = "An added column cannot have NOT NULL or DEFAULT, because it is NULL in the records that already exist."
             raise NotSupported(message, cursor.position, "Add the column without that clause, or create a new table that has the column.")

@@ -33,9 +33,8 @@ class ColumnDefinition(Node):
     constraint: typing.Literal["KEY", "PRIMARY KEY", "HEADERS", "HEADER"] | None = None
     header_key: str | None = None
     label: str | None = field(default=None, compare=False, kw_only=True)
-    # Whether PostgreSQL would round, pad or limit the values of the type that was written.
-    is_widened: bool = field(default=False, compare=False, kw_only=True)
-    is_real: bool = field(default=False, compare=False, kw_only=True)
+    # The type that was written, if `type` is a wider one. It is the text of a `SourceType`, such as `varchar(5)`.
+    narrow_type: str | None = field(default=None, compare=False, kw_only=True)
     is_required: bool = field(default=False, kw_only=True)
 
 

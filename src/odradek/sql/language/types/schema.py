@@ -23,6 +23,8 @@ class Column:
     source_type: str | None = field(default=None, compare=False, repr=False, kw_only=True)
     # Whether `source_type` follows the labels that its database adds to an enum.
     has_all_labels: bool = field(default=False, compare=False, repr=False, kw_only=True)
+    # For a column of a plain table: the declared type to which SQL converts inserted values, if `type` is a wider one.
+    narrow_type: str | None = field(default=None, compare=False, repr=False, kw_only=True)
     # Whether it is declared NOT NULL, which binds only the rows that SQL inserts.
     is_required: bool = field(default=False, compare=False, repr=False, kw_only=True)
 

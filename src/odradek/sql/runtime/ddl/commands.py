@@ -55,7 +55,7 @@ from odradek.sql.runtime.ddl.replacing import check_rebuildable
 from odradek.sql.runtime.ddl.sinks import fitted_to, new_sink, persistent_plan
 from odradek.sql.runtime.ddl.skip_commands import alter_skips
 from odradek.sql.runtime.ddl.table_inputs import check_table_swap
-from odradek.sql.runtime.ddl.table_types import with_stored_types
+from odradek.sql.runtime.ddl.table_types import with_narrow_types, with_stored_types
 from odradek.sql.runtime.ddl.topics import kept_ms, topic_to_create
 from odradek.sql.runtime.ddl.view_commands import create_view, suggesting_view
 from odradek.sql.runtime.ddl.view_query import ViewQueryPlan
@@ -178,6 +178,7 @@ def _create(statement: CreateSource, text: str, catalog: Catalog, facts: Facts, 
     if skipped := _skipped(statement, catalog):
         return skipped
     source = with_stored_types(facts.with_time_units(declared_source(statement, clause, text, facts, catalog.sources.get(statement.name))))
+    source = with_narrow_types(source, statement.columns, facts)
     if statement.watermark is not None:
         source = with_watermark(source, statement.watermark, facts)
     topic = topic_to_create(source, clause, facts)
@@ -192,11 +193,11 @@ def _create(statement: CreateSource, text: str, catalog: Catalog, facts: Facts, 
         query = PersistentQuery(query_id, "SOURCE_TABLE", text, (source.name,), None, plan_source_table(source))
     message = f"{source.kind.capitalize()} created" if query is None else f"Created query with ID {query.id}"
     identifier = command_id(source.kind, source.name, "create")
-    reals = {column.name for column in source.schema.columns if column.source_type == "real"}
+    narrowed = {column.name for column in source.schema.columns if column.narrow_type is not None or column.source_type == "real"}
     notices = key_notices(facts) + tuple(
         f"The column {one.label} has the type {one.type}. Unlike in PostgreSQL, its values are not rounded, padded, limited or normalized."
         for one in statement.columns
-        if one.is_widened and one.name not in reals
+        if one.narrow_type is not None and one.name not in narrowed
     )
     if source.value_format.is_debezium:
         table = facts.source_table(source.topic)
@@ -350,6 +351,7 @@ def _alter(statement: AlterSource, text: str, catalog: Catalog, facts: Facts) ->
         raise SqlError(f"Cannot add a column to {name}, because its value is a single unwrapped column.")
     facts.formats.validate(source.value_format, schema.values, False)
     altered = facts.with_time_units(replace(source, schema=schema, statement=f"{source.statement}\n{text}"))
+    altered = with_narrow_types(altered, statement.columns, facts)
     if source.value_format.is_debezium:
         types = known_types(altered, facts.source_table(source.topic), facts)
         altered = with_source_types(altered, types, [column.name for column in schema.columns])

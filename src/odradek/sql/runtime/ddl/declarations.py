@@ -102,7 +102,7 @@ def declared_source(statement: CreateSource, clause: WithClause, text: str, fact
 
 def _with_reals(declared: Schema, statement: CreateSource, clause: WithClause, facts: Facts) -> Schema:
     """Such a value is rounded when it is read, like that of a captured table."""
-    reals = {column.name for column in statement.columns if column.is_real and column.constraint is None}
+    reals = {column.name for column in statement.columns if column.narrow_type == "real" and column.constraint is None}
     if not reals or "ENVELOPE" in clause or not facts.keeps_reals():
         return declared
     return Schema(tuple(replace(column, source_type="real") if column.name in reals else column for column in declared.columns))

@@ -78,6 +78,10 @@ def fitted_to(sink: Source, result: Project) -> Project:
     if required := [column.standard_name for column in values if column.is_required]:
         message = f"A persistent query cannot insert into {sink.name}, because it would not enforce NOT NULL on {', '.join(required)}."
         raise SqlError(message, hint="Declare the stream without NOT NULL.")
+    # A real is also rounded when it is read.
+    if narrow := [column.standard_name for column in values if column.narrow_type not in (None, "real")]:
+        message = f"A persistent query cannot insert into {sink.name}, because it would not apply the types of {', '.join(narrow)}."
+        raise SqlError(message, hint="Declare these columns as text, integer or a time without a precision, and cast in the query.")
     is_compatible = (
         shape.keys == sink.schema.keys
         and len(shape.columns) == len(values)

@@ -44,7 +44,9 @@ class CopyLoader:
             records = (self._encode(self._row(fields)) for fields in self._reader.rows(data, is_last=is_last))
             return list(records if self._keys is None else map(self._keys.checked, records))
         except (PostgresError, SqlError) as error:
-            code, reason = (error.code, str(error)) if isinstance(error, PostgresError) else (messages.DATA_EXCEPTION, error.message)
+            code, reason = (
+                (error.code, str(error)) if isinstance(error, PostgresError) else (error.sqlstate or messages.DATA_EXCEPTION, error.message)
+            )
             code = messages.NOT_NULL_VIOLATION if isinstance(error, NullKey) else code
             raise PostgresError(code, f"COPY failed at line {self._reader.line} and wrote no rows: {reason}", hint=error.hint) from None
 

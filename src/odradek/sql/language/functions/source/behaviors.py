@@ -79,7 +79,7 @@ def behavior_of(kind: SourceType) -> Behavior:
         case "enum":
             return Behavior(unchanged, _ranking(kind.labels), unchanged, like_key=unchanged, is_canonical=True, is_text=True)
         case "uuid":
-            return Behavior(_uuid, unchanged, _uuid, like_key=unchanged, is_canonical=True, is_text=True)
+            return Behavior(canonical_uuid, unchanged, canonical_uuid, like_key=unchanged, is_canonical=True, is_text=True)
         case "inet" | "cidr":
             return Behavior(_network_key, _network_key, as_text=_with_netmask)
         case "macaddr" | "macaddr8":
@@ -120,7 +120,7 @@ def _unknown_order(collation: str, text: str) -> NoReturn:
 def _mysql_behavior(kind: SourceType) -> Behavior:
     if kind.name == "mysql uuid":
         # MariaDB orders the segments of some versions from the right.
-        return Behavior(_uuid, constant=_uuid, is_canonical=True, is_text=True)
+        return Behavior(canonical_uuid, constant=canonical_uuid, is_canonical=True, is_text=True)
     if kind.name in ("mysql inet4", "mysql inet6"):
         return Behavior(_network_key, _network_key)
     if kind.name not in ("mysql text", "mysql enum", "mysql set"):
@@ -162,7 +162,7 @@ def _amount_key(text: str) -> str:
     return f"{minor_units(text) + (1 << 63):016x}"
 
 
-def _uuid(text: str) -> str:
+def canonical_uuid(text: str) -> str:
     try:
         return str(UUID(text))
     except ValueError:

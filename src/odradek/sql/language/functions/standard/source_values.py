@@ -81,7 +81,7 @@ def _printed_real(number: float) -> float:
     return shortest_float32(_exact_real(number)) if math.isfinite(number) else number
 
 
-def _shortest_real(number: float) -> float:
+def shortest_real(number: float) -> float:
     """The double that prints as PostgreSQL prints the real. Unlike Java, it never prints a number exactly between two reals."""
     shortest = _printed_real(number)
     if _SMALLEST_NORMAL_REAL <= abs(shortest) < _EXACT_INTEGERS_END or not shortest or not math.isfinite(shortest):
@@ -136,7 +136,7 @@ for _purpose in ("equality_key", "as_text", "like_key"):
 _define_with_arrays("sort_key", "text", ", text", "text", _sort_key)
 _define_with_arrays("exact_real", "float", "", "float", _exact_real)
 _define_with_arrays("printed_real", "float", "", "float", _printed_real)
-_define_with_arrays("shortest_real", "float", "", "float", _shortest_real)
+_define_with_arrays("shortest_real", "float", "", "float", shortest_real)
 _define_with_arrays("bit_text", "bytea", ", int", "text", _bit_text)
 _define_with_arrays("flag_text", "bool", "", "text", lambda flag: str(int(flag)))
 _define_with_arrays("hstore_text", "text", "", "text", _hstore_text)

@@ -239,7 +239,7 @@ def _round_fraction(micros: int, digits: int) -> int:
     return size if micros >= 0 else -size
 
 
-def _round_timestamp(micros: int, digits: int) -> int:
+def round_timestamp(micros: int, digits: int) -> int:
     """PostgreSQL rounds a half away from the year 2000."""
     if abs(micros) == INFINITY:
         return micros
@@ -247,14 +247,14 @@ def _round_timestamp(micros: int, digits: int) -> int:
     return in_range(origin + _round_fraction(micros - origin, digits))
 
 
-def _round_time(micros: int, digits: int) -> int:
+def round_time(micros: int, digits: int) -> int:
     rounded = _round_fraction(micros, digits)
     if rounded == DAY:
         raise DataError("the time 24:00:00 is not supported", sqlstate=NOT_SUPPORTED)
     return rounded
 
 
-def _round_interval(value: str, digits: int) -> str:
+def round_interval(value: str, digits: int) -> str:
     months, days, micros = parts(value)
     return interval(months, days, _round_fraction(micros, digits))
 
@@ -350,9 +350,9 @@ define(
 revise("date_bin", "interval, {0}, {0} -> {0}".format("timestamp|timestamptz"), _checked_bin)
 revise("isfinite", "interval -> bool", lambda value: True)
 # A cast such as `::timestamp(0)` becomes this call.
-revise("with_precision", "timestamp|timestamptz, int -> timestamp|timestamptz", _round_timestamp)
-revise("with_precision", "time, int -> time", _round_time)
-revise("with_precision", "interval, int -> interval", _round_interval)
+revise("with_precision", "timestamp|timestamptz, int -> timestamp|timestamptz", round_timestamp)
+revise("with_precision", "time, int -> time", round_time)
+revise("with_precision", "interval, int -> interval", round_interval)
 for _periods in ("{0}, {0}, {0}, {0}", "{0}, interval, {0}, interval", "{0}, {0}, {0}, interval", "{0}, interval, {0}, {0}"):
     revise("overlaps", _periods.format("time|timestamp|timestamptz") + " -> bool", _overlap_test, is_factory=True, accepts_null=True)
 
