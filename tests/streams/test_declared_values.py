@@ -69,8 +69,23 @@ def test_fixed_offsets_and_converted_numbers_stay_json(zone):
     assert (datetime.fromisoformat(text), number) == (at, 1)
 
 
+def in_berlin(library, instant):
+    zone = dateutil.tz.gettz("Europe/Berlin") if library == "dateutil" else pytest.importorskip("pytz").timezone("Europe/Berlin")
+    return instant.astimezone(zone)
+
+
+@pytest.mark.parametrize("library", ["dateutil", "pytz"])
+@pytest.mark.parametrize("instant", [FRIDAY, datetime(2026, 10, 25, 0, 30, tzinfo=UTC), datetime(2026, 10, 25, 1, 30, tzinfo=UTC)])
+def test_time_zone_of_another_library_is_kept(library, instant):
+    at = in_berlin(library, instant)
+    # Arithmetic in pytz keeps the offset, although it is no longer that of the zone.
+    for value in (at, at + timedelta(days=90)):
+        for stored in (store_and_read(datetime, value), store_and_read(None, [value])[0]):
+            assert (stored.isoformat(), stored.tzinfo) == (value.isoformat(), value.tzinfo)
+
+
 def test_time_zone_that_cannot_be_stored_is_reported_once(caplog):
-    at = FRIDAY.replace(tzinfo=dateutil.tz.gettz("Europe/Berlin"))
+    at = FRIDAY.replace(tzinfo=dateutil.tz.tzstr("CET-1CEST"))
     assert store_and_read(datetime, at) == at
     assert caplog.text.count("use zoneinfo.ZoneInfo") == 1
     assert store_and_read(None, [at]) == [at]

@@ -1,7 +1,8 @@
 """A format that keeps the types of Python values, for stores and repartition topics where JSON would change a value.
 
 The data is the byte 0xC1, which occurs in neither UTF-8 nor JSON, followed by JSON in which every array starts with the name of a type.
-Reading imports nothing but numpy, and creates only the types in this module and the enums and record classes that the program has defined.
+Reading imports nothing but numpy, pytz and dateutil. It creates only the types in this module, time zones, and the enums and record classes
+that the program has defined.
 """
 
 from __future__ import annotations
@@ -17,12 +18,12 @@ from functools import lru_cache, partial
 from importlib import import_module
 from typing import Any, Final
 from uuid import UUID
-from zoneinfo import ZoneInfo
 
 import msgspec
 
 from odradek.client.formats.json_format import is_numpy_scalar as is_numpy_scalar
 from odradek.streams.context import logger
+from odradek.streams.serdes.named_zones import ZONEINFO, name_and_library, zone_of
 from odradek.streams.serdes.record_classes import class_name, rebuild, state_of
 
 MARKER: Final = b"\xc1"
@@ -91,17 +92,19 @@ def _tagged(value: Any, is_key: bool, depth: int) -> Any:
     if kind in _SCALARS:
         return [kind.__name__, _SCALARS[kind][0](value)]
     if kind in (datetime, time):
-        return [kind.__name__, value.isoformat(), _zone_name(value.tzinfo), value.fold]
+        return _tagged_time(value)
     if is_numpy_scalar(value) and value.dtype.kind in _NUMPY_KINDS:
         return ["numpy", value.dtype.str, value.tobytes()]
     return _tagged_container(value, is_key, lambda items: [_tagged(item, is_key, depth + 1) for item in items])
 
 
-def _zone_name(zone: tzinfo | None) -> str | None:
-    name = zone.key if isinstance(zone, ZoneInfo) else None
+def _tagged_time(value: datetime | time) -> list[Any]:
+    zone = value.tzinfo
+    name, library = name_and_library(zone)
     if name is None and has_variable_offset(zone):
         _warn_of_lost_zone(f"{type(zone).__module__}.{type(zone).__name__}")
-    return name
+    tree = [type(value).__name__, value.isoformat(), name, value.fold]
+    return tree if name is None or library == ZONEINFO else [*tree, library]
 
 
 @lru_cache(maxsize=1_024)
@@ -161,7 +164,8 @@ def _untagged(tree: Any) -> Any:
         return _SCALARS[kind][1](content)
     if kind in (datetime, time):
         parsed = kind.fromisoformat(content)
-        return parsed.replace(tzinfo=parsed.tzinfo if rest[0] is None else ZoneInfo(rest[0]), fold=rest[1])
+        zone_name, fold, *library = rest
+        return parsed.replace(tzinfo=parsed.tzinfo if zone_name is None else zone_of(parsed, zone_name, *library), fold=fold)
     if kind in _SEQUENCES or kind is deque:
         return kind(map(_untagged, content), *rest)
     items = {_untagged(key): _untagged(item) for key, item in content}
