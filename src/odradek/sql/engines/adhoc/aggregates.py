@@ -33,6 +33,8 @@ from odradek.sql.sqlstates import OUT_OF_RANGE
 _SUMMED_DIGITS_MAX: Final = 28
 # The same for the squares of smaller integers.
 _SQUARED_MAX: Final = 2**45
+# The second factor moves the boundaries between reals by a quarter to a half of their distance. Very close values cannot cross both.
+_PIVOT_FACTORS: Final = (1.0, 1 + 2**-25)
 _NATIVE_TOP_MAX: Final = 1000
 
 
@@ -157,7 +159,9 @@ class AggregateWriter:
         statistic = self._unordered(arguments)
         if self._call.is_postgres_overload:
             if self._call.form.in_duckdb is InDuckDb.SPREAD and not self._call.written.distinct and self._is_repeatable():
-                statistic = f"coalesce({self._spread_of_close_integers(arguments[0].text)}, {statistic})"
+                value = arguments[0].text
+                shifted = ", ".join(self._spread_around_real(value, factor) for factor in _PIVOT_FACTORS)
+                statistic = f"coalesce({self._spread_of_close_integers(value)}, {shifted}, {statistic})"
             return self._defined(statistic, arguments)
         if self._call.form.in_duckdb is InDuckDb.CORRELATION:
             return f"coalesce({statistic}, 'NaN'::DOUBLE)"
@@ -174,6 +178,15 @@ class AggregateWriter:
         are_close = f"abs({high}) > 1000 * ({high} - {low})"
         fits = f"{self._apply('count', whole)} = {count} AND {count} * abs({high}) < {2**63}"
         return f"CASE WHEN {are_close} AND {fits} THEN {result} END"
+
+    def _spread_around_real(self, value: str, factor: float) -> str:
+        """If all values round to one real, subtracting it is exact and leaves small numbers with the same spread. Otherwise NULL."""
+
+        def pivot(number: str) -> str:
+            return f"TRY_CAST({number} * {literal(factor, DOUBLE)} AS FLOAT)::DOUBLE"
+
+        spread_of_rests = self._apply(self._function, f"{value} - {pivot(value)}")
+        return f"CASE WHEN {pivot(self._apply('min', value))} = {pivot(self._apply('max', value))} THEN {spread_of_rests} END"
 
     def _extreme(self, value: Sql) -> str | None:
         if has_spellings(value.type) or is_container(value.type):
