@@ -38,7 +38,7 @@ class Environment:
     is_paused: Callable[[], bool] = field(default=lambda: False)
     # Awaited after each assignment, before its tasks start. If it returns False, the worker stops.
     confirm_assignment: Callable[[], Awaitable[bool]] | None = None
-    # Whether a worker with a backlog commits less often, unless the application sets an interval.
+    # Whether a worker takes its input in large batches. With a backlog it then commits less often, unless the application sets an interval.
     batches_backlog: bool = False
     # Workers with the same `cohorts`, `owner` and settings share their fetching and their transactions.
     cohorts: Cohorts | None = None

@@ -15,6 +15,7 @@ from odradek.streams.runtime.commits.failures import RETRY_S
 from odradek.streams.runtime.commits.schedule import BACKLOG_OFFSETS, CommitSchedule
 from odradek.streams.runtime.group.membership import Membership
 from odradek.streams.runtime.idle_mode import IdleMode
+from odradek.streams.runtime.input_delay import InputDelay
 from odradek.streams.runtime.input_queues import by_partition
 from odradek.streams.runtime.record_writer import RecordWriter
 from odradek.streams.runtime.running_task import RunningTask
@@ -42,6 +43,7 @@ class Poller:
         schedule: CommitSchedule,
         writer: RecordWriter,
         idle: IdleMode,
+        delay: InputDelay | None,
         cohort: CohortMember | None,
         repartition_topics: Collection[str],
         block_topics: Collection[str],
@@ -56,6 +58,7 @@ class Poller:
         self._schedule = schedule
         self._writer = writer
         self._idle = idle
+        self._delay = delay
         self._cohort = cohort
         self._repartition_topics = repartition_topics
         self._block_topics = block_topics
@@ -69,6 +72,8 @@ class Poller:
         """Add the next records to the tasks' queues. A rebalance can revoke and assign tasks during this call."""
         tasks, start_s = self._tasks, self._clock()
         self._writer.on_poll()
+        if self._delay is not None and is_running and self._has_own_steady_input() and await self._delay.wait(self._poll_s):
+            return
         if any(task.async_calls.is_pending for task in tasks.running.values()) and not self._processor.is_busy:
             await _first_finished(tasks.running.values())
             self._processor.is_busy = True
@@ -96,6 +101,11 @@ class Poller:
         finally:
             self._poll_ends_s = None
         self._counters.poll_s += self._clock() - start_s
+
+    def _has_own_steady_input(self) -> bool:
+        """A shared fetch does not wait for a worker."""
+        is_shared = self._cohort is not None and self._cohort.fetch is not None
+        return not is_shared and not self._membership.is_rebalancing and self._schedule.has_work()
 
     async def _next_runs(self, timeout_s: float) -> list[Run]:
         consumer, count_max = self._membership.consumer, self._processor.poll_records_max
@@ -129,6 +139,8 @@ class Poller:
             self.end_poll()
 
     def end_poll(self) -> None:
+        if self._delay is not None:
+            self._delay.end()
         if self._poll_ends_s is not None:
             self._membership.consumer.end_poll()
 

@@ -48,6 +48,7 @@ from odradek.streams.runtime.group.write_lease import LeaseRevoked
 from odradek.streams.runtime.handover import Handover
 from odradek.streams.runtime.housekeeping import purge_repartition_topics, remove_unused_state
 from odradek.streams.runtime.idle_mode import IdleMode
+from odradek.streams.runtime.input_delay import InputDelay
 from odradek.streams.runtime.internal_topics import InternalTopics
 from odradek.streams.runtime.poller import Poller
 from odradek.streams.runtime.positions.position_topic import PositionTopic
@@ -245,6 +246,8 @@ class Worker:
             assert not preloading.is_needed, "preloading uses the positions of the worker's own consumer"
             self._cohort = await stack.enter_async_context(cohorts.joined(self._clients, self._accept_invitation))
         self._build_committer(positions)
+        # The functions of other applications can have effects before the commit.
+        may_delay_input = self._clients.environment.batches_backlog and self._settings.is_exactly_once
         self._poller = Poller(
             environment=self._clients.environment,
             poll_s=self._poll_s,
@@ -254,6 +257,7 @@ class Worker:
             schedule=self._schedule,
             writer=self._writer,
             idle=self._idle,
+            delay=InputDelay(self._schedule, self.counters) if may_delay_input else None,
             cohort=self._cohort,
             repartition_topics=self._repartition_topics,
             block_topics=self.topology.raw_input_topics(),

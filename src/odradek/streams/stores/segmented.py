@@ -263,6 +263,10 @@ class _TimeIndexedBackend:
         self._backend, self._store = backend, store
         self.get, self.scan, self.delete_range = backend.get, backend.scan, backend.delete_range
         self.get_many, self.scan_many, self.scan_each = backend.get_many, backend.scan_many, backend.scan_each
+        self.expect_scans = backend.expect_scans
+
+    def part(self, prefix: bytes) -> Backend:
+        return self
 
     def put(self, key: bytes, value: bytes | None) -> None:
         self.write([(key, value)])

@@ -93,6 +93,13 @@ def test_the_duration_of_a_commit_is_part_of_the_interval(counts, monkeypatch):
     assert 7 <= count_trickle(NAMES[:1], counts, duration_s=8)["commits"] <= 9
 
 
+def test_with_a_long_interval_the_input_is_fetched_shortly_before_the_commit(counts, monkeypatch):
+    monkeypatch.setattr(settings, "_EXACTLY_ONCE_COMMIT_INTERVAL_MS", 1_000)
+    counted = count_trickle(NAMES[:1], counts, duration_s=12)
+    assert 11 <= counted["commits"] <= 13
+    assert counted["consumer", "Fetch"] < 0.4 * 12 / WRITE_INTERVAL_S
+
+
 def test_a_shared_commit_needs_no_lookup_and_few_thread_calls(counts):
     counted = count_trickle(NAMES, counts, duration_s=3)
     transactions = counted["producer", "EndTxn"]

@@ -113,7 +113,8 @@ class Reader:
             route.discard()
 
     def _process_rows(self, records: Sequence[RawRecord]) -> None:
-        earlier_count = len(self._changes)
+        # A block would create its records again for each pass.
+        records, earlier_count = list(records), len(self._changes)
         self._read(self._pacer.paced(records))
         self._times.add_rows(records, self._changes[earlier_count:])
         self._note_read(records)
@@ -227,7 +228,7 @@ class TableReader(Reader):
         """The table's step stores packed rows, so the columns end here."""
         from odradek.sql.engines.views.columns.batches import rows_of
 
-        rows = list(rows_of(batch))
+        records, rows = list(records), list(rows_of(batch))
         packed = zip(pack_all(list(map(self._key_of, rows))), pack_all(rows), strict=True)
         self._pacer.offer_pause()
         self._add_versions(records, lambda record: None if record.value is None else next(packed))

@@ -62,6 +62,8 @@ class Committer:
             start_s = self._clock()
         tasks = only or list(self._tasks.running.values())
         is_urgent = is_last or self._schedule.is_requested or any(task.core.context.commit_requested for task in tasks)
+        if is_urgent:
+            self._schedule.on_urgent_commit()
         if any(task.state.is_dirty for task in tasks) and not await self._guarantee.check_history():
             return False
         await self._tasks.check_tombstones(tasks)

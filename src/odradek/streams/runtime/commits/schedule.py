@@ -16,6 +16,7 @@ _BACKLOG_DELAY_S: Final = 0.9
 _EARLY_COMMIT_SHARE: Final = 0.25
 # However long a commit takes, this share of the interval is left for processing before the next one.
 _PROCESSING_SHARE_MIN: Final = 0.25
+_URGENT_PERIOD_S: Final = 2.0
 
 
 @final
@@ -30,6 +31,7 @@ class CommitSchedule:
         self._clock = asyncio.get_running_loop().time
         self._committed_s = 0.0
         self._was_shared = False
+        self._urgent_until_s = 0.0
 
     def request(self) -> None:
         """Make the next commit due now, and urgent."""
@@ -38,6 +40,14 @@ class CommitSchedule:
     @property
     def is_requested(self) -> bool:
         return self.due_s == 0
+
+    def on_urgent_commit(self) -> None:
+        self._urgent_until_s = self._clock() + _URGENT_PERIOD_S
+
+    @property
+    def was_urgent_lately(self) -> bool:
+        """Whether a read or a task is likely to request the next commit too."""
+        return self._clock() < self._urgent_until_s
 
     def start_interval(self) -> None:
         self.due_s = self._clock() + self._interval_s
