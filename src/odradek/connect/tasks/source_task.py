@@ -6,11 +6,11 @@ import asyncio
 import logging
 import time
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from itertools import groupby, islice
 from operator import attrgetter
-from typing import Any, Final, Protocol, TypeVar, final
+from typing import Any, Final, Protocol, final
 
 from odradek.base.backoff import Backoff
 from odradek.base.json_value import compact_json
@@ -29,14 +29,13 @@ from odradek.connect.tasks.host import Host, Signals, TaskPlan
 from odradek.connect.tasks.record_errors import RecordErrors
 from odradek.connect.tasks.source_writing import FLUSH_WAIT_S, Outgoing, Places, Row, SourceWriting, large_rows, places_of
 from odradek.connect.tasks.stall import Stall, watch_writes
+from odradek.connect.tasks.stoppable import Stoppable
 from odradek.connect.tasks.topic_creation import TopicCreation
 from odradek.connect.transforms.lookups import after_lookups
 from odradek.records.record import Header
 from odradek.security.acl import AclOperation
 
 log = logging.getLogger("odradek.connect")
-
-T = TypeVar("T")
 
 EMPTY_POLL_S: Final = 0.1
 # For a transient error that specifies no delay.
@@ -177,6 +176,7 @@ class SourceTask:
     async def _move(self, companion: Companion | None) -> None:
         self._companion = companion
         stopped: asyncio.Task[bool] = asyncio.create_task(self._signals.stop.wait())
+        stoppable = Stoppable(stopped)
         watch_interval_s = self._plan.worker.offset_flush_timeout_ms / 1_000
         watch = asyncio.create_task(watch_writes(self._writing.pending, watch_interval_s, self._host, self._recreate_topics))
         try:
@@ -191,17 +191,17 @@ class SourceTask:
                     changed.cancel()
                     continue
                 if unstarted is not None:
-                    await _unless_stopped(unstarted.start(), stopped)
+                    await stoppable.run(unstarted.start())
                     unstarted = None
                     continue
                 self._stall.on_turn()
                 started_s = time.monotonic()
-                records = await self._poll(stopped)
+                records = await self._poll(stoppable)
                 if self._source.notice != self._notice:
                     self._notice = self._source.notice
                     self._host.on_notice(self._notice)
                 due = companion if companion is not None and companion.is_due() else None
-                if due is not None and (await _unless_stopped(due.before_send(records), stopped)).cancelled():
+                if due is not None and await stoppable.run(due.before_send(records)) is None:
                     break
                 await self.send(records)
                 if self._filtered:
@@ -209,10 +209,13 @@ class SourceTask:
                     self._filtered = 0
                 for partition, offset in () if records or stopped.done() else self._source.idle_offsets():
                     await self.advance(partition, offset)
-                turn = None if due is None or stopped.done() else await _unless_stopped(due.after_send(is_idle=not records), stopped)
-                if turn and turn.cancelled():
-                    break
-                if not records and not (turn and turn.result()):
+                has_work = False
+                if due is not None and not stopped.done():
+                    turn = await stoppable.run(due.after_send(is_idle=not records))
+                    if turn is None:
+                        break
+                    has_work = turn.result
+                if not records and not has_work:
                     # A source that waits for records itself must not be delayed further.
                     await self._signals.pause_s(EMPTY_POLL_S - (time.monotonic() - started_s))
                 del records  # the next poll reuses their memory
@@ -224,11 +227,12 @@ class SourceTask:
             if companion is not None:
                 await companion.close()
 
-    async def _poll(self, stopped: asyncio.Task[bool]) -> Sequence[ConnectRecord]:
+    async def _poll(self, stoppable: Stoppable) -> Sequence[ConnectRecord]:
         """Poll the source. A pending poll is cancelled when the task is stopped."""
         try:
-            polling = await _unless_stopped(self._source.poll(), stopped)
-            records = [] if polling.cancelled() else polling.result()
+            # A poll that never waits must still let the producer and a stop run, so it is a separate task.
+            polled = await stoppable.run(asyncio.ensure_future(self._source.poll()))
+            records = [] if polled is None else polled.result
             self._stall.on_success()
             self.polled_ms = time.time_ns() // 1_000_000
             return records
@@ -410,24 +414,6 @@ class SourceTask:
             if self._companion is None:
                 raise
             await self._companion.on_rejected(record, error)
-
-
-async def _unless_stopped(work: Awaitable[T], stopped: asyncio.Task[bool]) -> asyncio.Future[T]:
-    """The finished work, or a cancelled future if the task was stopped first. Raises the work's error."""
-    running = asyncio.ensure_future(work)
-    try:
-        either: list[asyncio.Future[Any]] = [running, stopped]
-        await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
-        if running.done():
-            running.result()
-            return running
-    finally:
-        if not running.done():
-            running.cancel()
-            await asyncio.wait([running])
-    cancelled: asyncio.Future[T] = asyncio.Future()
-    cancelled.cancel()
-    return cancelled
 
 
 def _string_fields(partition: Fields) -> frozenset[tuple[str, str]]:

@@ -2,6 +2,8 @@
 
 import asyncio
 import threading
+import traceback
+from collections import Counter
 from contextlib import closing
 
 import pytest
@@ -11,9 +13,12 @@ from odradek.changes.database_identity import mysql_identity, postgresql_identit
 from odradek.client import Admin, blocking
 from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.connect.cdc.mysql.source import MySqlChanges
+from odradek.connect.cdc.postgres import source as postgres_source
+from odradek.connect.cdc.postgres.replication import Replication
 from odradek.connect.cdc.postgres.source import PostgresChanges
 from odradek.connect.cdc.repair import progress
 from odradek.connect.cdc.repair.catalog_topic import CatalogTopic
+from odradek.connect.cdc.repair.cataloging import Cataloging
 from odradek.connect.cdc.repair.watch import Watch
 from odradek.services.upstream.source_groups.offsets import heartbeat_group, read_heartbeats
 from odradek.services.upstream.source_watch import SourceWatch
@@ -179,6 +184,45 @@ def test_a_barrier_probes_for_ddl_only_after_a_commit(shop, monkeypatch):
         shop.sql("INSERT INTO t VALUES (1)")
         passes_without_probe()
         assert shop.catalog().progress.confirmed_output not in ("", output)
+
+
+@only_postgres
+def test_a_barrier_and_a_stored_offset_need_no_thread_besides_the_poll(shop, monkeypatch):
+    monkeypatch.setattr(postgres_source, "STANDBY_CHECK_S", 600)
+    shop.sql("CREATE TABLE t (id int PRIMARY KEY)")
+    shop.start()
+    shop.settled()
+    calls = Counter()
+
+    def count_calls(owner, name, label):
+        original = getattr(owner, name)
+        monkeypatch.setattr(owner, name, lambda *arguments: calls.update([(name, label())]) or original(*arguments))
+
+    def callers():
+        return {frame.f_code.co_name for frame, _ in traceback.walk_stack(None)}
+
+    count_calls(Cataloging, "_set_goal", lambda: "_changes" in callers())
+    count_calls(PostgresChanges, "_advance", lambda: "on_stored" in callers())
+    count_calls(postgres_source, "has_standby_or_backup", lambda: None)
+    for number in range(5):
+        shop.sql(f"INSERT INTO t VALUES ({number})")
+        shop.barrier()
+    # A request that arrives between two polls is located after the poll.
+    wait_until(lambda: shop.barrier() or calls["_set_goal", True])
+    assert calls["_advance", True] >= 5
+    assert (calls["_advance", False], calls["has_standby_or_backup", None]) == (0, 0)
+
+
+@only_postgres
+def test_a_barrier_outlasts_the_loss_of_the_connection_that_locates_it(shop, monkeypatch):
+    shop.sql("CREATE TABLE t (id int PRIMARY KEY)")
+    shop.start()
+    table, frequent_row = shop.settled()["t"], Replication.frequent_row
+    failures = ["SELECT pg_terminate_backend(pg_backend_pid())"]
+    monkeypatch.setattr(Replication, "frequent_row", lambda source, text: frequent_row(source, failures.pop() if failures else text))
+    shop.sql("INSERT INTO t VALUES (1)")
+    shop.barrier()
+    assert (failures, len(shop.topic_rows(table))) == ([], 1)
 
 
 @both

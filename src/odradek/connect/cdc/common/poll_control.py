@@ -26,6 +26,9 @@ class PollControl:
     is_woken: bool = False
     # Only the source sets this. `Barriers` calls it after setting `is_woken`, so that the poll need not keep checking.
     interrupt: Callable[[], None] = lambda: None
+    # `Cataloging` sets this. It queries the database and sets `barrier` if a request has none yet. A source may call it in a poll's
+    # thread, so that one poll finds the barrier's position and also passes it.
+    locate_barrier: Callable[[], None] = lambda: None
     # `Watch` sets these: the tables with a compacted topic, and those that an initial snapshot leaves to a repair.
     compacted: set[str] = field(default_factory=set)
     unsnapshotted: set[str] = field(default_factory=set)

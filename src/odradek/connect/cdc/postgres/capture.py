@@ -231,7 +231,7 @@ class PostgresCapture(Capture):
 
     def commit_end(self) -> LogPosition:
         """The server sends only flushed WAL. The rest may have an asynchronous commit, which `log_end` then flushes."""
-        written, flushed, snapshot = self._replication.run(_WAL_ENDS)[0]
+        written, flushed, snapshot = self._replication.frequent_row(_WAL_ENDS)
         self.visible_commits = None if snapshot is None else (self.connection_count, snapshot)
         return (int(flushed),) if flushed >= written else self.log_end()
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from hashlib import sha256
 from typing import TYPE_CHECKING, Any, Final, final
@@ -23,6 +23,7 @@ from odradek.connect.cdc.postgres.server_options import server_options
 from odradek.connect.cdc.postgres.settings import ChangesSettings
 from odradek.connect.cdc.postgres.slot_lock import SLOT_RETRY_S, SLOT_WAIT_S, SlotInUse, SlotLock, descriptor_of, own_session
 from odradek.connect.databases.database import Database
+from odradek.connect.databases.library import sqlalchemy
 from odradek.connect.plugin.errors import ConnectError
 
 if TYPE_CHECKING:
@@ -256,3 +257,12 @@ class Replication:
     def run(self, text: str, *values: object) -> list[Any]:
         result = self.connection.exec_driver_sql(text, values)
         return list(result) if result.returns_rows else []
+
+    def frequent_row(self, text: str) -> Sequence[Any]:
+        """Like `run`, for a query with one row. It bypasses SQLAlchemy, whose result objects take most of a small query's CPU time."""
+        driver: Any = self.connection.connection.driver_connection
+        try:
+            row: Sequence[Any] = driver.execute(text).fetchone()
+        except driver.Error as error:
+            raise sqlalchemy.exc.DBAPIError.instance(text, None, error, driver.Error, connection_invalidated=driver.closed) from error
+        return row

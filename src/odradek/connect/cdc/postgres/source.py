@@ -71,6 +71,8 @@ POLL_S_MAX: Final = 0.5
 POLL_BYTES_MAX: Final = 8 << 20
 # With `table.catalog`, a poll that has drained the stream lets the next changes gather this long. A poll costs as much as ten transactions.
 GATHER_S: Final = 0.02
+# Each query of the cluster's standby status wakes the worker's thread.
+STANDBY_CHECK_S: Final = 1.0
 # A repair runs between polls.
 REPAIR_POLL_S: Final = 0.002
 # Listing the tables is costly, so it is done with only one in this many checks of the publication.
@@ -190,6 +192,7 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         self._rewrites = Rewrites(self._replication)
         self._omitted_fields: set[str] = set()
         self._has_standby = False
+        self._standby_check_due_s = 0.0
         self._stored = StoredPositions()
         chunks = PostgresChunks(self.settings, self._tables, self._replication)
         self._incremental = IncrementalSnapshot(self.settings, self._tables.selection, chunks)
@@ -414,11 +417,28 @@ class PostgresChanges(CdcSource[ChangesSettings]):
 
     async def on_stored(self, offsets: Sequence[tuple[SourcePartition, SourceOffset]]) -> None:
         """Advance the slot past the changes that are stored in Kafka."""
-        if offsets and offsets[-1][1].get(_EPOCH) == self._marks[_EPOCH]:
-            self._has_standby = self.standby_status is not None and has_standby_or_backup(await self.standby_status())
+        if not offsets or offsets[-1][1].get(_EPOCH) != self._marks[_EPOCH]:
+            return
+        if self.standby_status is not None and time.monotonic() >= self._standby_check_due_s:
+            self._has_standby = has_standby_or_backup(await self.standby_status())
+            self._standby_check_due_s = time.monotonic() + STANDBY_CHECK_S
+        lsn = resume_lsn(offsets[-1][1])
+        if not self._advance_without_blocking(lsn):
             # The next offset catches up after an outage.
             with suppress(RetriableError):
-                await self._in_thread(partial(self._advance, resume_lsn(offsets[-1][1])))
+                await self._in_thread(partial(self._advance, lsn))
+
+    def _advance_without_blocking(self, lsn: int) -> bool:
+        """Return False if it needs a thread. Only a pending slot takes queries, and a status update has no response."""
+        if not self._lock.acquire(blocking=False):
+            return False
+        try:
+            if self._replication.is_pending:
+                return False
+            self._advance(lsn)
+            return True
+        finally:
+            self._lock.release()
 
     def _advance(self, lsn: int) -> None:
         if self._replication.is_pending:
@@ -538,6 +558,7 @@ class PostgresChanges(CdcSource[ChangesSettings]):
     def _is_awaited(self) -> bool:
         """Whether a barrier waits for this poll to return. A keepalive can pass its position without any message."""
         control = self.capture.control
+        control.locate_barrier()
         return control.is_woken if control.barrier is None else self.capture.has_passed(control.barrier)
 
     def _changes(self) -> tuple[list[ConnectRecord], SourceOffset | None]:
@@ -554,10 +575,12 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         records: list[ConnectRecord] = []
         wal, size, count_max = self._wal, 0, self.settings.max_batch_size
         idle_s, end_s = min(self.settings.poll_interval_ms / 1_000, POLL_S_MAX), time.monotonic() + POLL_S_MAX
-        if self.capture.control.is_hurried:
+        control = self.capture.control
+        if control.is_hurried:
             idle_s = min(idle_s, REPAIR_POLL_S)
         elif self.settings.table_catalog:
-            stream.pause(self._gathered_s - time.monotonic(), self._is_awaited)
+            stream.pause(self._gathered_s - time.monotonic(), lambda: control.is_woken)
+        control.locate_barrier()
         while len(records) < count_max and size < POLL_BYTES_MAX and time.monotonic() < end_s:
             if wal.is_in_transaction:
                 found = stream.read(POLL_S_MAX)

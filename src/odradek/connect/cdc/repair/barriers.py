@@ -46,6 +46,7 @@ class Barriers:
 
     @property
     def requests(self) -> Requests:
+        """Any thread may read it."""
         return Requests(tuple(sorted(self._tokens)), self._newest)
 
     def on_polled(self) -> None:

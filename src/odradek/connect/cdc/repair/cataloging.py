@@ -48,6 +48,7 @@ class Cataloging:
         """It follows the watch's first check. A reader that finds the catalog also finds the other topics."""
         await self._barriers.start()
         await self._catalog.start()
+        self._capture.control.locate_barrier = self._locate_barrier
 
     async def close(self) -> None:
         await self._barriers.close()
@@ -93,17 +94,32 @@ class Cataloging:
         is_wanted = self._barriers.is_waiting or not self._state.is_settled
         if not is_wanted or capture.is_snapshotting or not capture.connection_count:
             return None
-        if self._goal is None or self._goal.mark.connection != capture.connection_count:
-            self._goal = capture.control.barrier = None
-            requests = self._barriers.requests
-            mark = await self._progress.sample(capture.commit_end)
-            self._goal = _Goal(requests, mark, capture.visible_commits)
-            capture.control.barrier = self._goal.mark.position
-        if not capture.has_passed(self._goal.mark.position):
+        goal = self._current_goal() or await capture.in_thread(self._set_goal)
+        if not capture.has_passed(goal.mark.position):
             return None
-        reached = self._goal
         self._goal = capture.control.barrier = None
-        return reached if await self._verify(reached) else None
+        return goal if await self._verify(goal) else None
+
+    def _current_goal(self) -> _Goal | None:
+        """Another connection may have reached another server, with other positions."""
+        goal = self._goal
+        return goal if goal is not None and goal.mark.connection == self._capture.connection_count else None
+
+    def _locate_barrier(self) -> None:
+        """This runs in a poll's thread, while the task has the turn."""
+        capture = self._capture
+        if capture.control.is_woken and self._barriers.is_waiting and not capture.is_snapshotting and self._current_goal() is None:
+            self._set_goal()
+
+    def _set_goal(self) -> _Goal:
+        """This blocks. The goal covers only the requests from before its query."""
+        capture = self._capture
+        self._goal = capture.control.barrier = None
+        requests = self._barriers.requests
+        mark = self._progress.sample(capture.commit_end)
+        self._goal = _Goal(requests, mark, capture.visible_commits)
+        capture.control.barrier = mark.position
+        return self._goal
 
     async def _verify(self, goal: _Goal) -> bool:
         """Notice all DDL before the goal. There is none without a commit, and the probe for it is costly for the database."""

@@ -141,7 +141,7 @@ class FirstSnapshots:
         if time.monotonic() >= self._store_due_s:
             await self._parts.output.flush()
             self._store_due_s = time.monotonic() + STORE_INTERVAL_S
-        self._log_end = await self._progress.sample(self._capture.commit_end)
+        self._log_end = await self._capture.in_thread(lambda: self._progress.sample(self._capture.commit_end))
         for table in self._tables.values():
             if table.is_read and table.end is None:
                 table.end = self._log_end

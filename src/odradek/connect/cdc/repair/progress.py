@@ -150,10 +150,10 @@ class Progress:
             await self._add_mark(is_idle=is_idle)
             self._pass_marks()
 
-    async def sample(self, find_end: Callable[[], LogPosition]) -> Mark:
-        """Raises RetriableError and ConnectError."""
-        capture, time_ms = self._capture, wall_clock_ms()
-        return await capture.in_thread(lambda: Mark(capture.connection_count, find_end(), time_ms))
+    def sample(self, find_end: Callable[[], LogPosition]) -> Mark:
+        """It blocks, so call it in the source's thread."""
+        time_ms = wall_clock_ms()
+        return Mark(self._capture.connection_count, find_end(), time_ms)
 
     async def _add_mark(self, *, is_idle: bool) -> None:
         capture = self._capture
@@ -162,10 +162,11 @@ class Progress:
         # PostgreSQL's log on disk can end within a record, which the server sends only after the next flush.
         # A snapshot can have seen a commit that is not on disk yet.
         needs_flush = capture.settings.topic_repair and (self._is_after_snapshot or (is_idle and self.state.has_marks))
+        find_end = capture.commit_end if needs_flush else capture.durable_end
         try:
             # The polls report an outage.
             with suppress(RetriableError):
-                self.state.on_sampled(await self.sample(capture.commit_end if needs_flush else capture.durable_end))
+                self.state.on_sampled(await capture.in_thread(lambda: self.sample(find_end)))
                 self.state.on_setback("")
                 self._is_after_snapshot = False
         except ConnectError as error:
