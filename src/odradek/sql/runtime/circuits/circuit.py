@@ -29,7 +29,7 @@ from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.databases import DatabaseSource
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.runtime.circuits.circuit_view import CircuitView
-from odradek.sql.runtime.circuits.commit_watch import watch_commits
+from odradek.sql.runtime.circuits.commit_watch import CommitWatch
 from odradek.sql.runtime.circuits.inputs import InputMismatch, SharedChanges
 from odradek.sql.runtime.circuits.resting import Resting
 from odradek.sql.runtime.circuits.schedule import TURN_S, Frame, Job, Schedule
@@ -110,13 +110,13 @@ class Circuit:
         self._waiting_since_s: dict[CircuitView, float] = {}
         self._logged: set[CircuitView] = set()
         self._has_changed = asyncio.Event()
-        self._has_commit = asyncio.Event()
         self._is_closed = False
         self.follower.round_listeners.add(self.wake)
-        watching = watch_commits(services, database.transaction_topic, self._watched_tables, self._has_commit.set)
+        self._commits = CommitWatch(services, database.transaction_topic, self.follower, self._watched_tables)
         # The first reader's context names its query, which the circuit must not keep.
         self._tasks = [
-            asyncio.create_task(work, name=f"sql circuit of {database.name}", context=Context()) for work in (watching, self._feed())
+            asyncio.create_task(work, name=f"sql circuit of {database.name}", context=Context())
+            for work in (self._commits.run(), self._feed())
         ]
 
     def define(self, database: DatabaseSource, views: Collection[CircuitView]) -> None:
@@ -132,13 +132,14 @@ class Circuit:
         # A view has more ancestors than each of those.
         self.views = sorted(views, key=lambda view: len(view.ancestors))
         self._tables = {table.name: table for view in views for table in view.tables}
+        self.follower.view_inputs = self._tables
         self._schedule.define(self.views)
         self.update_resting()
 
     def update_resting(self) -> None:
         """Call this when a view may have to wake."""
         self._resting.update(self.views, self._schedule.front, self._loop.time())
-        self._has_commit.set()
+        self._commits.notify()
         self.wake()
 
     def _watched_tables(self) -> list[Source]:
@@ -185,21 +186,23 @@ class Circuit:
         """Whether the view is in the last frame that has settled."""
         return self._settled is not None and self._is_in(view, self._settled)
 
-    def is_current(self, name: str) -> bool:
-        """Whether a new frame would not change this view, because it is at the follower's commit and does not read the clock."""
-        view, settled = self._live.get(name), self._settled
-        if view is None or settled is None or settled is not self._schedule.front or self._needs_frame():
-            return False
-        return all(self._is_in(member, settled) and not member.uses_clock for member in (view, *view.ancestors))
+    async def await_version(self, name: str, number: int | None) -> bool:
+        """Wait briefly until a view has the follower's version with this number, or else its current one. This sends no request.
 
-    async def await_pending_frame(self, name: str) -> None:
-        """Wait briefly for the frame with the follower's commit, if that can make this view current. This sends no request."""
-        view = self._live.get(name)
-        if view is None or not self.is_attached(view) or any(member.uses_clock for member in (view, *view.ancestors)):
-            return
-        required, deadline_s = self._required_number(), self._loop.time() + TURN_S
-        while self._settled is not None and self._settled.number < required and self._loop.time() < deadline_s:
+        Return False if the view does not get there in time, or reads the clock.
+        """
+        view, version = self._live.get(name), self.follower.version
+        if view is None or version is None or any(member.uses_clock for member in (view, *view.ancestors)):
+            return False
+        required, deadline_s = number or version.number, self._loop.time() + TURN_S
+        while self.is_attached(view):
+            settled = self.settled
+            if settled is not None and settled.number >= required:
+                return all(map(self.is_attached, view.ancestors))
+            if self._loop.time() >= deadline_s:
+                break
             await self.changed(deadline_s - self._loop.time())
+        return False
 
     async def version_with(self, wanted: Wanted, *, age_ms_max: float, timeout_s: float, at_least: ReadPosition = START) -> Found:
         """Like `SourceFollower.version_with`. A view that cannot reach that commit in time is returned as detached, if it has rows."""
@@ -288,7 +291,7 @@ class Circuit:
                 await self.follower.await_latest(self._tables)
         except TimeoutError:
             # The clock must advance meanwhile, and the request is then repeated.
-            self._has_commit.set()
+            self._commits.notify()
         except SqlError:
             pass
 
@@ -501,14 +504,13 @@ class Circuit:
             check_s = min(self._database.staleness_limit_ms, STALENESS_WARNING_MS) / _CHECKS_PER_LIMIT / 1_000
             if not is_waiting:
                 polls_s = _WAITING_POLLS_S.delays()
-            with suppress(TimeoutError):
-                async with asyncio.timeout(min(next(polls_s) if is_waiting else check_s, TICK_S if uses_clock else check_s, check_s)):
-                    await self._has_commit.wait()
+            timeout_s = min(next(polls_s) if is_waiting else check_s, TICK_S if uses_clock else check_s, check_s)
+            has_commit = await self._commits.wait(timeout_s)
             covered = self.follower.covered
             is_unchecked = covered is None or abs(wall_clock_ms() - covered.time_ms) >= 1_000 * check_s
-            if self._has_commit.is_set() or is_waiting or is_unchecked:
-                self._has_commit.clear()
+            if has_commit or is_waiting or is_unchecked:
                 await self.note_latest()
+                self._commits.note_poll()
             self._needs_tick |= uses_clock and self._loop.time() - self._opened_s >= TICK_S - _PACE_S_MIN
             self._resting.update(self.views, self._schedule.front, self._loop.time())
             self._release_resting_views()
@@ -556,6 +558,9 @@ class Circuit:
     async def close(self) -> None:
         self._is_closed = True
         self.follower.round_listeners.discard(self.wake)
+        # A new circuit may have replaced this one already.
+        if self.follower.view_inputs is self._tables:
+            self.follower.view_inputs = ()
         if self._timer is not None:
             self._timer.cancel()
         self._has_changed.set()

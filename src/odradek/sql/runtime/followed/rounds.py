@@ -26,6 +26,7 @@ from odradek.services.upstream.source_topics import Listing, SourceTopics
 from odradek.services.upstream.source_watch import complete_ms_for_ordering
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.formats.codecs import Formats
+from odradek.sql.runtime.followed.deferred_tables import DeferredTables
 from odradek.sql.runtime.followed.ordered_reader import OrderedReader
 from odradek.sql.runtime.followed.read_positions import START, ReadPosition
 from odradek.sql.runtime.followed.table_set import FollowedTable, TableSet
@@ -74,6 +75,9 @@ class Requests:
     # Whether any reader is waiting, and whether one has read recently.
     is_urgent: bool = False
     is_active: bool = False
+    # A transaction can read any table from a version, and a circuit needs the inputs of its views in each one.
+    needs_all_tables: bool = False
+    view_inputs: Collection[str] = ()
     awaited: set[str] = field(default_factory=set)
     inspected: set[str] = field(default_factory=set)
     # These have to reach their end offsets even if those are within a transaction.
@@ -114,6 +118,9 @@ class Rounds:
         self._changed_ms: dict[str, int] = {}
         self._described_ms = 0
         self._restarts = Restarts()
+        # The tables that the version lacks, and the position that it would have with them.
+        self._deferred = DeferredTables()
+        self._cut_position = START
 
     @property
     def order(self) -> CommitOrder | None:
@@ -149,7 +156,9 @@ class Rounds:
             await self._choose_order(catalog, listing, mark, is_active=requests.is_active)
             if self._reader is not None:
                 await self._read(self._reader, listing, mark)
-                await self._publish(self._reader, self._members(self._reader), catalog, listing, mark)
+                await self._publish(self._reader, self._members(self._reader), requests, catalog, listing, mark)
+            if self.order is None or self.order.cut is None:
+                await self._complete_version(listing)
             await self._reach_ends([tables[name] for name in requests.unordered if name in tables], listing)
             self._load_others(requests, due, catalog, listing)
         self._withdraw_discarded()
@@ -159,7 +168,9 @@ class Rounds:
         reader, version, previous = self._reader, self.version, self._listing
         if reader is None or version is None or not self._may_be_partial(reader, version, requests, mark.time_ms):
             return False
-        listed = [self._set.tables[name] for name, source in reader.tables.items() if self._is_listed(source, requests, mark.time_ms)]
+        deferred = self._deferred.names
+        names = [name for name, source in reader.tables.items() if name in deferred or self._is_listed(source, requests, mark.time_ms)]
+        listed = [self._set.tables[name] for name in names]
         topics = [self._boundaries.topic, *(table.source.topic for table in listed)]
         ends = await self._topics.ends(topics)
         # The next full round must not reuse this listing.
@@ -174,7 +185,7 @@ class Rounds:
             return False
         self._note_listing(listing, ends, mark.time_ms)
         await self._read(reader, listing, mark)
-        await self._publish(reader, [table for table in listed if table.log is not None], catalog, listing, mark)
+        await self._publish(reader, [table for table in listed if table.log is not None], requests, catalog, listing, mark)
         self.has_more |= not reader.order.is_settled
         self._withdraw_discarded()
         return True
@@ -249,7 +260,7 @@ class Rounds:
         chosen = []
         for name, table in self._set.tables.items():
             age_ms = abs(now_ms - table.inspected_ms)
-            is_read = now_ms - table.read_ms < 2 * INSPECTION_INTERVAL_MS
+            is_read = _is_read(table, now_ms)
             is_outdated = age_ms > INSPECTION_INTERVAL_MS if is_read else age_ms > _UNREAD_INSPECTION_INTERVAL_MS and table in due
             table.needs_inspection |= is_outdated or name in requests.inspected
             may_open = table.failure is None and (requests.is_active or self._reader is not None)
@@ -342,33 +353,62 @@ class Rounds:
         return [table for table in tables if table.log is not None]
 
     async def _publish(
-        self, reader: OrderedReader, listed: Collection[FollowedTable], catalog: Mapping[str, CatalogTable], listing: Listing, mark: Mark
+        self,
+        reader: OrderedReader,
+        listed: Collection[FollowedTable],
+        requests: Requests,
+        catalog: Mapping[str, CatalogTable],
+        listing: Listing,
+        mark: Mark,
     ) -> None:
         """`listed` has the members that can have new records."""
         order = reader.order
         cut = order.cut
         if cut is None:
             return
-        targets = {}
+        targets, deferred = {}, DeferredTables()
         for table in listed:
             assert table.latest is not None, "a member is open"
             offsets = table.latest.snapshot.offsets
             until = {partition: max(offset, cut[TopicPartition(table.source.topic, partition)]) for partition, offset in offsets.items()}
-            if until != offsets or (table.log is not None and table.log.writer.has_index_changes):
-                targets[table], table.due_ms = until, None
+            if table.log is None or not table.log.writer.has_index_changes:
+                if until == offsets:
+                    continue
+                if not _is_needed(table, requests, mark.time_ms) and deferred.offer(table, until, reader.kept, mark.time_ms):
+                    continue
+            targets[table], table.due_ms, table.advanced_ms = until, None, mark.time_ms
         has_gaps = await self._set.advance(targets, listing, reader.kept)
-        reader.forget_applied(cut)
+        reader.forget_applied({**cut, **deferred.applied_offsets()})
         if has_gaps:
             self._doubt(order)
             return
         states = {table.source.name: table.latest for table in self._members(reader) if table.latest is not None}
-        for name in reader.unsettled_tables(_horizon_ms(mark)):
+        unsettled = reader.unsettled_tables(_horizon_ms(mark))
+        for name in unsettled | deferred.names:
             states.pop(name, None)
-        if self.version is None or self.version.tables != states or self.version.catalog != catalog:
-            self.version = Version(states, catalog, ReadPosition(order.cut_end, self._catalog_offset))
+        version, missing = self.version, deferred.names - unsettled
+        self._deferred, self._cut_position = deferred, ReadPosition(order.cut_end, self._catalog_offset)
+        if version is None or (version.tables, version.catalog, version.deferred) != (states, catalog, missing):
+            self.version = Version(states, catalog, self._cut_position, deferred=missing)
         if order.covered_end is not None:
             self.read_position = ReadPosition(order.covered_end, self._catalog_offset)
         self.covered = order.covered or self.covered
+
+    async def _complete_version(self, listing: Listing) -> None:
+        """Without a cut, readers may have to use the version for long. So it gets its deferred tables."""
+        version, deferred, self._deferred = self.version, self._deferred, DeferredTables()
+        if version is None or not version.deferred:
+            return
+        missing = set(map(self._set.tables.get, version.deferred))
+        targets = {table: until for table, until in deferred.targets().items() if table in missing}
+        has_gaps = await self._set.advance(targets, listing, deferred.kept)
+        tables = dict(version.tables)
+        for table, until in targets.items():
+            if not has_gaps and table.log is not None and table.latest is not None and table.latest.snapshot.offsets == until:
+                tables[table.source.name] = table.latest
+        if has_gaps and self.order is not None:
+            self._doubt(self.order)
+        self.version = Version(tables, version.catalog, self._cut_position)
 
     def _doubt(self, order: CommitOrder) -> None:
         order.doubt()
@@ -404,6 +444,15 @@ class Rounds:
         if self.version is not None and not discarded.isdisjoint(self.version.tables):
             remaining = {name: state for name, state in self.version.tables.items() if name not in discarded}
             self.version = replace(self.version, tables=remaining)
+
+
+def _is_read(table: FollowedTable, now_ms: int) -> bool:
+    return now_ms - table.read_ms < 2 * INSPECTION_INTERVAL_MS
+
+
+def _is_needed(table: FollowedTable, requests: Requests, now_ms: int) -> bool:
+    name = table.source.name
+    return requests.needs_all_tables or name in requests.view_inputs or name in requests.awaited or _is_read(table, now_ms)
 
 
 def _horizon_ms(mark: Mark) -> int:

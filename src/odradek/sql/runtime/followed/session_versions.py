@@ -22,6 +22,8 @@ class SessionVersions:
         self.position: Callable[[], str] = lambda: ""
         # The last such text that the source is known to have reached.
         self.confirmed: dict[str, str] = {}
+        # The number of a version with the commits before the current statement's barrier. Without it, only the latest one has them.
+        self.barrier_numbers: dict[str, int] = {}
         # A REPEATABLE READ transaction sets this while one of its queries starts.
         self.is_repeatable = False
         self.pins: dict[str, Pin] = {}
@@ -34,6 +36,11 @@ class SessionVersions:
     def read_position(self) -> str:
         """A session that continues from this text reads no earlier commit than this one has."""
         return read_positions_text(self._read)
+
+    @property
+    def pins_versions(self) -> bool:
+        """Whether later statements will read any table from the version that this one chooses."""
+        return self.is_repeatable or bool(self.pins)
 
     def continue_from(self, positions: Mapping[str, ReadPosition]) -> None:
         for source_id, position in positions.items():
@@ -65,13 +72,13 @@ class SessionVersions:
             # After a restore of Kafka, the topics may never reach the given position.
             self._read[follower.id] = self._read[follower.id].earlier(follower.read_position)
         self._advance(follower.id, version.position)
-        if self.is_repeatable or self.pins:
+        if self.pins_versions:
             self.pins[follower.id] = follower.pins.add(version)
 
     @contextmanager
     def sharing_snapshots(self) -> Iterator[None]:
         """The queries that start in the block read the same version of each source."""
-        if self.is_repeatable or self.pins:
+        if self.pins_versions:
             yield
             return
         self.is_repeatable = True

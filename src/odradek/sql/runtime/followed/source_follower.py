@@ -32,7 +32,7 @@ from odradek.sql.runtime.followed.read_positions import START, ReadPosition
 from odradek.sql.runtime.followed.rounds import INSPECTION_INTERVAL_MS, PublishedCatalog, Requests, Rounds
 from odradek.sql.runtime.followed.table_directories import TableDirectories
 from odradek.sql.runtime.followed.table_set import FollowedTable, TableSet
-from odradek.sql.runtime.followed.versions import Pins, TableState, Version
+from odradek.sql.runtime.followed.versions import PIN_MS_MAX, Pins, TableState, Version
 
 log = logging.getLogger("odradek.sql")
 
@@ -105,6 +105,8 @@ class SourceFollower:
         self.pins = Pins()
         # They are called after each round.
         self.round_listeners: set[Callable[[], None]] = set()
+        # The circuit sets the names of the tables that its views read.
+        self.view_inputs: Collection[str] = ()
         self._database = database
         self._engine = engine
         self._wake = asyncio.Event()
@@ -121,6 +123,8 @@ class SourceFollower:
         self._failure: Exception | None = None
         self._failure_count = 0
         self._read_ms = 0
+        # When a transaction has last needed a version with all tables.
+        self._pinned_ms = 0
         self._is_active = False
         self._is_closed = False
         # The first reader's context names its query, which the follower must not keep.
@@ -171,6 +175,10 @@ class SourceFollower:
             table.read_ms = now_ms
             is_recent &= now_ms - table.inspected_ms <= 2 * INSPECTION_INTERVAL_MS
         return self._rounds.version if is_recent else None
+
+    def need_all_tables(self) -> None:
+        """Call this before choosing a version to pin. The next rounds defer no table."""
+        self._pinned_ms = self._engine.now_ms()
 
     def has_reached(self, position: Position) -> bool:
         """Whether the version, and so each later one, includes the commits up to this position."""
@@ -375,7 +383,8 @@ class SourceFollower:
         self._release_old_versions()
 
     def _requests(self) -> Requests:
-        requests = Requests(is_urgent=bool(self._demands))
+        needs_all_tables = self._engine.now_ms() - self._pinned_ms < PIN_MS_MAX
+        requests = Requests(is_urgent=bool(self._demands), needs_all_tables=needs_all_tables, view_inputs=self.view_inputs)
         for demand in self._demands:
             requests.awaited.update(demand.names)
             if demand.is_unordered:

@@ -69,6 +69,8 @@ class FollowedTable:
     needs_inspection: bool = True
     inspected_ms: int = 0
     read_ms: int = 0
+    # When a round has last applied its records.
+    advanced_ms: int = 0
     # When it advances without a reader, if it lags.
     due_ms: int | None = None
     failure: Exception | None = None

@@ -78,6 +78,8 @@ class Version:
     position: ReadPosition
     # By name, why a view is at an earlier commit than the tables. `tables` has its last rows, if it has had any.
     detached: Mapping[str, str] = field(default_factory=dict)
+    # The names of the tables that it lacks only because no reader has needed them. See `deferred_tables`.
+    deferred: frozenset[str] = frozenset()
     # A later version of a follower has a larger one. A circuit's version has that of the follower's version from which it was computed.
     number: int = field(default_factory=_NUMBERS.__next__)
 

@@ -137,20 +137,23 @@ class FreshReads:
         """Whether a read of these sources need not wait, because they have reached the session's position. Raises SqlError."""
         if not sources:
             return True
+        permissions.versions.barrier_numbers.clear()
+        if not permissions.versions.position():
+            return False
         names = set(map(self._versioning_source, sources))
         database = self._services.state.catalog.databases.get(names.pop() or "")
         return not names and database is not None and _has_position(self._services.followers.of(database), permissions.versions)
 
-    def is_current(self, view: Source) -> bool:
-        """Whether a circuit has this view at its follower's commit. After `await_sources`, such a view needs no `await_rows`."""
-        circuit = self._circuit_of(view)
-        return circuit is not None and circuit.is_current(view.name)
+    async def await_circuits(self, views: Sequence[Source], session: SessionVersions) -> bool:
+        """Call this after `await_sources`. Let the circuits apply what their followers already have, which needs no poll.
 
-    async def await_pending_frames(self, views: Sequence[Source]) -> None:
-        """Let the circuits apply what their followers already have. That usually makes the views current without another poll."""
+        Return whether all these views have the session's writes, and so need no `await_rows`.
+        """
         for view in views:
-            if (circuit := self._circuit_of(view)) is not None:
-                await circuit.await_pending_frame(view.name)
+            circuit = self._circuit_of(view)
+            if circuit is None or not await circuit.await_version(view.name, session.barrier_numbers.get(circuit.id)):
+                return False
+        return True
 
     def _circuit_of(self, view: Source) -> Circuit | None:
         database = self._services.state.catalog.databases.get(self._versioning_source(view) or "")
@@ -171,6 +174,7 @@ class FreshReads:
         Return the loop's time at which `await_rows` times out. Raises SqlError and ClientError.
         """
         deadline_s = self._services.loop.time() + settings[OWN_WRITES_TIMEOUT_MS] / 1_000
+        permissions.versions.barrier_numbers.clear()
         async with _limited(deadline_s, settings, "the permissions of its topics could not be checked", "Run the query again."):
             names, databases = self._databases.inputs(query, permissions)
             await self._authorize(names, permissions)
@@ -195,6 +199,8 @@ class FreshReads:
                 async with _limited(deadline_s, settings, "its tables have not reached the source's last commit", "Run the query again."):
                     await follower.await_topics(output)
                 permissions.versions.confirmed[follower.id] = permissions.versions.position()
+                if follower.version is not None:
+                    permissions.versions.barrier_numbers[follower.id] = follower.version.number
         return deadline_s
 
     async def _pass_barrier(self, database: DatabaseSource) -> str:

@@ -190,6 +190,8 @@ class StatementTables:
         if circuit is not None:
             needed = [view for view in circuit.views if self._session.is_repeatable or view.name in wanted]
             await circuit.wake_views(needed, self._return_deadline)
+        if self._session.pins_versions:
+            follower.need_all_tables()
         age_ms_max, timeout_s = self._limits(database)
         required = self._session.required(follower)
         finding = (circuit or follower).version_with(wanted, age_ms_max=age_ms_max, timeout_s=timeout_s, at_least=required)

@@ -31,10 +31,19 @@ class VersionsAtHand:
     def find(
         self, database: DatabaseSource, follower: SourceFollower, sources: Sequence[Source], session: SessionVersions, *, needs_latest: bool
     ) -> Version | None:
-        """The version may lack these tables and views. With `needs_latest`, it is at the follower's commit. Raises SqlError."""
+        """The version may lack these tables and views. With `needs_latest`, it has the session's own writes. Raises SqlError."""
         pin = session.pins.get(follower.id)
         if pin is not None:
             return pin.version
+        version = self._unpinned(database, follower, sources, session, needs_latest=needs_latest)
+        if not session.pins_versions:
+            return version
+        follower.need_all_tables()
+        return None if version is None or version.deferred else version
+
+    def _unpinned(
+        self, database: DatabaseSource, follower: SourceFollower, sources: Sequence[Source], session: SessionVersions, *, needs_latest: bool
+    ) -> Version | None:
         tables = [source for source in sources if source.view is None]
         latest = follower.recent(tables)
         if latest is None or not follower.read_position.includes(session.required(follower)):
@@ -51,7 +60,8 @@ class VersionsAtHand:
         needs_views = len(tables) < len(sources) or session.is_repeatable
         if settled is not None and settled.number == latest.number:
             return settled
-        if settled is not None and not needs_latest and session.accepts(follower, settled):
+        oldest_number = session.barrier_numbers.get(follower.id, latest.number) if needs_latest else 0
+        if settled is not None and settled.number >= oldest_number and session.accepts(follower, settled):
             is_recent = 0 <= now_ms - circuit.settled_checked_ms <= RECENT_MS
             if is_recent and (needs_views or 0 <= now_ms - self._view_read_ms.get(database.name, 0) <= _VIEW_READS_MS):
                 return settled

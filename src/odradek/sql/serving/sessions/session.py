@@ -349,10 +349,9 @@ class EngineSession:
         settings, state, fresh = self.settings, self._services.state, self._parts.clients.fresh
         deadline_s = await self._await_own_writes(query, settings, searched)
         views = [source for source in sources if source.upstream is None]
-        await fresh.await_pending_frames(views)
+        are_current = await fresh.await_circuits(views, self.permissions.versions)
         # A command may have moved a view into a circuit whose follower was not awaited.
-        is_same_state = state is self._services.state
-        if not all(is_same_state and fresh.is_current(view) for view in views):
+        if views and not (are_current and state is self._services.state):
             with as_sql_errors():
                 await fresh.await_rows(query, self.permissions, settings, deadline_s)
 
