@@ -219,7 +219,12 @@ def test_a_barrier_outlasts_the_loss_of_the_connection_that_locates_it(shop, mon
     shop.start()
     table, frequent_row = shop.settled()["t"], Replication.frequent_row
     failures = ["SELECT pg_terminate_backend(pg_backend_pid())"]
-    monkeypatch.setattr(Replication, "frequent_row", lambda source, text: frequent_row(source, failures.pop() if failures else text))
+
+    def failing_once(replication, text):
+        is_failing = failures and "pg_current_wal_insert_lsn" in text
+        return frequent_row(replication, failures.pop() if is_failing else text)
+
+    monkeypatch.setattr(Replication, "frequent_row", failing_once)
     shop.sql("INSERT INTO t VALUES (1)")
     shop.barrier()
     assert (failures, len(shop.topic_rows(table))) == ([], 1)

@@ -222,7 +222,7 @@ class PostgresCapture(Capture):
 
     def definitions_version(self) -> object:
         wait_briefly(self.visibility.is_complete)
-        storage, *others = self._replication.run(_DEFINITIONS_VERSION)[0]
+        storage, *others = self._replication.frequent_row(_DEFINITIONS_VERSION)
         self._structures_version = others
         return storage, *others, self.selection.guard.revision, self._structures.obstacles()
 

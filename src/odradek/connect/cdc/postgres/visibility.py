@@ -21,13 +21,13 @@ class Visibility:
     """`streamed` has the IDs of the transactions that have not been seen to be visible."""
 
     def __init__(self, replication: Replication) -> None:
-        self._run = replication.run
+        self._replication = replication
         self.streamed: deque[int] = deque(maxlen=TRANSACTIONS_MAX)
 
     def is_complete(self) -> bool:
         """It blocks."""
         if self.streamed:
-            is_visible = visibility_in(self._run(CURRENT_SNAPSHOT)[0][0])
+            is_visible = visibility_in(self._replication.frequent_row(CURRENT_SNAPSHOT)[0])
             self.streamed = deque(filterfalse(is_visible, self.streamed), TRANSACTIONS_MAX)
         return not self.streamed
 
