@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import final
 
-from odradek.base.error_codes import error_entry
+from odradek.base.error_codes import ErrorCode, error_entry
 from odradek.base.errors import OdradekError
 from odradek.client.connection.core.address import Address
 
@@ -99,6 +99,14 @@ class BrokerError(ClientError):
         self.message = message or entry.sentence
         self.retriable = entry.retriable
         super().__init__(f"{self.message} [{self.name} {code}]")
+
+
+@final
+class OffsetsOfDeletedTopic(BrokerError):
+    """A commit named a topic id that no longer exists. Another topic may have the name."""
+
+    def __init__(self, topic: str) -> None:
+        super().__init__(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"the topic {topic} that these offsets belong to was deleted")
 
 
 @final

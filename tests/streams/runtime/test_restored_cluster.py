@@ -13,6 +13,7 @@ from odradek.services.core.progress import ProgressWatch
 from odradek.streams.runtime import idle_mode
 from odradek.streams.runtime.checks import history_guard
 from odradek.streams.runtime.clients import Environment
+from odradek.streams.runtime.commits.steps import CommitSteps
 from odradek.streams.runtime.instance import Instance
 from odradek.streams.settings import StreamsSettings
 from odradek.testing import Kafka
@@ -175,6 +176,45 @@ async def test_recreated_input_is_read_from_its_start(kafka):
         (await admin.create_topics({kafka.source: NewTopic(1)})).all()
         await kafka.write(["b"] * 5, keys=["b"] * 5)
         assert await kafka.counts(7) == {"a": 2, "b": 5}
+
+
+@pytest.mark.parametrize("protocol", ["classic", "streams"])
+@pytest.mark.parametrize("guarantee", ["exactly_once_v2", "at_least_once"])
+@in_loop
+async def test_offset_of_a_deleted_input_is_not_committed_for_its_successor(kafka, monkeypatch, guarantee, protocol):
+    send_positions, on_committed = CommitSteps.send_positions, CommitSteps.on_committed
+    recreated, has_committed = asyncio.Event(), asyncio.Event()
+    first_commit = {}
+
+    async def send_after_recreation(steps, offsets):
+        if not recreated.is_set() and any(offset.offset == 7 for offset in offsets.values()):
+            async with kafka.admin() as admin:
+                (await admin.delete_topics([kafka.source])).all()
+                (await admin.create_topics({kafka.source: NewTopic(1)})).all()
+            await kafka.write(["b"] * 5, keys=["b"] * 5)
+            recreated.set()
+        if not has_committed.is_set():
+            first_commit.update(offsets)
+        await send_positions(steps, offsets)
+
+    def note_commit(steps, **options):
+        if recreated.is_set():
+            has_committed.set()
+        on_committed(steps, **options)
+
+    monkeypatch.setattr(CommitSteps, "send_positions", send_after_recreation)
+    monkeypatch.setattr(CommitSteps, "on_committed", note_commit)
+    await kafka.create()
+    await kafka.write(["a"] * 7, keys=["a"] * 7)
+    async with counting(kafka, {"processing.guarantee": guarantee, "group.protocol": protocol, "commit.interval.ms": 100}).start():
+        await has_committed.wait()
+        assert all(offset.offset <= 5 for offset in first_commit.values())
+
+        async def is_committed():
+            return [offset.offset for offset in (await kafka.committed()).values()] == [5]
+
+        await until(is_committed)
+        assert (await kafka.counts(5))["b"] == 5
 
 
 @in_loop

@@ -350,7 +350,9 @@ class Producer(PerProcessClient[asynchronous_producer.Producer[Any, Any]], Gener
         try:
             # Inside the `try`, because Ctrl-C can arrive just after the records were returned.
             batch = ConsumedBatch(consumer.get_many(count_max, timeout_s=timeout_s))
-            offsets, membership = consumer.offsets_to_commit() if batch else {}, consumer.membership
+            # In this order, a topic that is recreated between the two calls cannot give its id to the old offsets.
+            membership = consumer.membership
+            offsets = consumer.offsets_to_commit() if batch else {}
             with self.transaction():
                 has_begun = True
                 yield batch

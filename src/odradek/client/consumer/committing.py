@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final, TypeAlias, final
 
 from odradek.base.error_codes import ErrorCode
@@ -128,10 +128,14 @@ class OffsetCommitter:
                 noted[state.partition] = OffsetAndMetadata(offset.offset, with_note(offset.metadata, state.skipped), offset.leader_epoch)
         return noted
 
-    def _states_of(self, offsets: Mapping[TopicPartition, OffsetAndMetadata]) -> list[PartitionState]:
+    def topic_ids(self) -> dict[str, Uuid]:
+        """The ids of the topics that `offsets` belong to."""
+        return self._topic_ids_of([partition for partition, state in self._positions.items() if not state.is_in_former_topic])
+
+    def _states_of(self, offsets: Collection[TopicPartition]) -> list[PartitionState]:
         return [state for partition in offsets if (state := self._positions.get(partition)) is not None]
 
-    def _topic_ids_of(self, offsets: Mapping[TopicPartition, OffsetAndMetadata]) -> dict[str, Uuid]:
+    def _topic_ids_of(self, offsets: Collection[TopicPartition]) -> dict[str, Uuid]:
         """The ids of the topics that the positions were read from, or else those in the metadata."""
         known = self._leaders.partition_counts()
         described = (self._leaders.topic(name) for name in dict.fromkeys(one.topic for one in offsets) if name in known)

@@ -556,7 +556,7 @@ class Consumer(RecordProcessing[KeyOrBytes, ValueOrBytes], ReadingPositions, Par
 
     def _describe(self) -> Mapping[str, str | None]:
         """The resource attributes of the pushed metrics (KIP-714)."""
-        membership = self.membership if self._group_id is not None else None
+        membership = self._group_identity if self._group_id is not None else None
         return {
             "client_rack": self._settings[setting.CLIENT_RACK],
             "group_id": self._group_id,

@@ -183,13 +183,16 @@ class PartitionSharing(ClosedWhenAbandoned):
         >>> consumer.membership.group_id
         'readers'
         """
+        is_auto_committing = self._committer.interval_s is not None
+        return replace(self._group_identity, is_auto_committing=is_auto_committing, topic_ids=self._committer.topic_ids())
+
+    @property
+    def _group_identity(self) -> GroupMembership:
+        """Like `membership`, without reading the partitions' states. Another thread may call this."""
         if self._group_id is None:
             raise Misuse("this consumer has no group.id")
         member = self._member
-        membership = member.membership if member is not None else GroupMembership(self._group_id)
-        if self._committer.interval_s is None:
-            return membership
-        return replace(membership, is_auto_committing=True)
+        return member.membership if member is not None else GroupMembership(self._group_id)
 
     @property
     def _is_rebalancing(self) -> bool:

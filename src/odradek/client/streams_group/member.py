@@ -15,7 +15,7 @@ from typing import Final, Self, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import Misuse
-from odradek.base.identifiers import TopicPartition, random_uuid, uuid_to_text
+from odradek.base.identifiers import TopicPartition, Uuid, random_uuid, uuid_to_text
 from odradek.client.admin.core.current_offsets import FetchOffsetsAsMember
 from odradek.client.admin.core.offset_calls import CommitOffsets
 from odradek.client.admin.core.streams_group_calls import TopologyDescription
@@ -195,8 +195,8 @@ class StreamsGroupMember(ClosedWhenAbandoned):
         """Report that the caller runs only the tasks of `assignment`. The coordinator can then reassign the others."""
         self._heartbeats.acknowledge(assignment)
 
-    async def commit(self, offsets: Mapping[TopicPartition, OffsetAndMetadata]) -> None:
-        """Commit offsets of the input partitions of active tasks.
+    async def commit(self, offsets: Mapping[TopicPartition, OffsetAndMetadata], topic_ids: Mapping[str, Uuid] | None = None) -> None:
+        """Commit offsets of the input partitions of active tasks. With `topic_ids`, they cannot apply to a recreated topic.
 
         Raises:
             CommitFailed: the member was fenced, or no longer has one of the tasks.
@@ -210,7 +210,8 @@ class StreamsGroupMember(ClosedWhenAbandoned):
                 return
             if membership.is_lost:
                 raise CommitFailed(ErrorCode.UNKNOWN_MEMBER_ID, f"this member was evicted from the group {membership.group_id}")
-            errors = (await self._offset_requester.ask(CommitOffsets(offsets, membership, {}), [membership.group_id], deadline)).single()
+            call = CommitOffsets(offsets, membership, topic_ids)
+            errors = (await self._offset_requester.ask(call, [membership.group_id], deadline)).single()
         for error in errors.values():
             if error is not None and error.code in _REBALANCED:
                 self._heartbeats.driver.hurry.set()

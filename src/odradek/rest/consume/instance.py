@@ -91,7 +91,7 @@ class ConsumerInstance:
         if self._read_s is None or self.lock.locked() or self._caller.now_s() - self._read_s < REBALANCE_GRACE_S:
             return False
         # An evicted member delays no other, and must not take partitions again until its caller returns.
-        return self.consumer._is_assignment_changing() and not self.consumer.membership.is_lost
+        return self.consumer._is_assignment_changing() and not self.consumer._group_identity.is_lost
 
     async def _poll_in_background(self) -> None:
         self._is_polling_in_background = True

@@ -16,7 +16,6 @@ from typing import Final, final
 from odradek.base.error_codes import ErrorCode
 from odradek.client import AdminClient, BrokerError, ClientError, OperationTimedOut, TopicPartition
 from odradek.client.connection.avoided_brokers import sharing_avoided_brokers
-from odradek.client.history.core.divergence import LogDiverged
 from odradek.services.core.progress import PartPositions
 from odradek.services.upstream.table_watch import TableWatch
 from odradek.streams.assignment.task_id import TaskId
@@ -26,13 +25,13 @@ from odradek.streams.processors.pacer import Pacer
 from odradek.streams.processors.timestamps import BROKER_MAX_AHEAD_MS
 from odradek.streams.runtime.background_tasks import BackgroundTasks, cancel_and_wait
 from odradek.streams.runtime.checks.access_check import check_topic_access
-from odradek.streams.runtime.checks.history_guard import HistoryGuard, WritesLost
+from odradek.streams.runtime.checks.history_guard import HistoryGuard
 from odradek.streams.runtime.checks.sink_check import check_sinks, create_table_outputs
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.cohort import CohortMember
 from odradek.streams.runtime.commits.cohort_commits import CohortCommits
 from odradek.streams.runtime.commits.committer import Committer
-from odradek.streams.runtime.commits.failures import RETRY_S, FailureTimer, is_recoverable
+from odradek.streams.runtime.commits.failures import RETRY_S, FailureTimer, is_recoverable, is_rewind
 from odradek.streams.runtime.commits.guarantees import AtLeastOnce, ExactlyOnce, Guarantee
 from odradek.streams.runtime.commits.schedule import CommitSchedule
 from odradek.streams.runtime.commits.steps import CommitSteps
@@ -472,7 +471,7 @@ class Worker:
             self._cohort.on_failure()
         if isinstance(error, SharedCommitFailed):
             self._needs_producer = True
-        if isinstance(error, LogDiverged | WritesLost):
+        if is_rewind(error):
             self._needs_producer = True
             self._tasks.note_rewind(error)
         self._tasks.stop([*self._tasks.running, *self._tasks.restoring])

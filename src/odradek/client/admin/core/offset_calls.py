@@ -17,7 +17,7 @@ from odradek.client.connection.core.keyed_call import AT_COORDINATOR, ApiResult,
 from odradek.client.connection.core.lookups import CoordinatorKind, CoordinatorLookup, LeaderLookup
 from odradek.client.consumer.core.group_membership import GroupMembership
 from odradek.client.consumer.core.offsets import OffsetAndMetadata
-from odradek.client.errors import BrokerError
+from odradek.client.errors import BrokerError, OffsetsOfDeletedTopic
 from odradek.protocol.field_versions import (
     OFFSET_COMMIT_NAME_UNTIL,
     OFFSET_COMMIT_RETENTION_TIME_MS_UNTIL,
@@ -235,7 +235,7 @@ class CommitOffsets:
                     return api_result
                 error = None if code == ErrorCode.NONE else BrokerError(code)
                 if code == ErrorCode.UNKNOWN_TOPIC_ID:
-                    error = BrokerError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"the topic {name} that these offsets belong to was deleted")
+                    error = OffsetsOfDeletedTopic(name)
                 errors[TopicPartition(name, partition.partition_index)] = error
         api_result.done[group_id] = errors
         return api_result

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import field
 from typing import final
 
+from odradek.base.identifiers import Uuid
 from odradek.base.quick_dataclass import dataclass
 
 
@@ -24,6 +26,8 @@ class GroupMembership:
     is_lost: bool = False
     # Set only in what `Consumer.membership` returns, so that a transaction can reject such a consumer.
     is_auto_committing: bool = field(default=False, compare=False, repr=False)
+    # The topics that the member was reading, by name. A transaction commits by id, so that no offset applies to a recreated topic.
+    topic_ids: Mapping[str, Uuid] | None = field(default=None, compare=False, repr=False)
 
 
 def log_fields(member: GroupMembership) -> dict[str, object]:

@@ -10,12 +10,13 @@ from itertools import groupby
 from typing import Final, NamedTuple, final
 
 from odradek.base.error_codes import ErrorCode
-from odradek.base.identifiers import TopicPartition
+from odradek.base.identifiers import ZERO_UUID, TopicPartition
 from odradek.client.connection.core.cluster import NO_LEADER_EPOCH
 from odradek.client.connection.core.keyed_call import AT_COORDINATOR, ApiResult, Ask, Lookup
 from odradek.client.connection.core.lookups import CoordinatorKind, CoordinatorLookup, each_broker
 from odradek.client.consumer.core.group_membership import GroupMembership
 from odradek.client.consumer.core.offsets import OffsetAndMetadata, as_offset
+from odradek.client.errors import OffsetsOfDeletedTopic
 from odradek.client.producer.core.accumulator import Identity
 from odradek.protocol.field_versions import TXN_OFFSET_COMMIT_NAME_UNTIL
 from odradek.protocol.message import Message
@@ -42,6 +43,8 @@ OFFSETS_ANNOUNCED_UNTIL: Final = 4
 # Retry while the previous transaction is completing, or another request for this id is running.
 _RULE: Final = AT_COORDINATOR.also_again(ErrorCode.CONCURRENT_TRANSACTIONS, ErrorCode.REQUEST_TIMED_OUT)
 _PARTITIONS_RULE: Final = _RULE.also_again(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+# Versions without topic ids report these as ILLEGAL_GENERATION (KIP-1319), and callers get that code from every version.
+_OUTDATED_MEMBERSHIP: Final = (ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.STALE_MEMBER_EPOCH)
 
 
 @final
@@ -205,7 +208,8 @@ class GroupOffsets(NamedTuple):
                 committed_leader_epoch=NO_LEADER_EPOCH if offset.leader_epoch is None else offset.leader_epoch,
             )
             by_topic.setdefault(partition.topic, []).append(entry)
-        return [TxnOffsetCommitRequestTopic(name=name, partitions=partitions) for name, partitions in by_topic.items()]
+        topic_ids = self.member.topic_ids or {}
+        return [TxnOffsetCommitRequestTopic(name, topic_ids.get(name, ZERO_UUID), partitions) for name, partitions in by_topic.items()]
 
 
 @final
@@ -230,7 +234,6 @@ class CommitInTransaction:
     def asks(self, keys: Collection[str]) -> Iterator[Ask[str]]:
         for key in keys:
             group = self._groups[key]
-            version_max = TXN_OFFSET_COMMIT_NAME_UNTIL if self._is_newer else OFFSETS_ANNOUNCED_UNTIL
             request = TxnOffsetCommitRequest(
                 transactional_id=self._transactional_id,
                 group_id=key,
@@ -241,11 +244,29 @@ class CommitInTransaction:
                 group_instance_id=group.member.instance_id,
                 topics=group.topics(),
             )
-            yield Ask(request, TxnOffsetCommitResponse, [key], version_max=version_max)
+            yield Ask(request, TxnOffsetCommitResponse, [key], version_max=self._version_max(request))
+
+    def _version_max(self, request: TxnOffsetCommitRequest) -> int | None:
+        if not self._is_newer:
+            return OFFSETS_ANNOUNCED_UNTIL
+        has_topic_ids = all(topic.topic_id != ZERO_UUID for topic in request.topics)
+        return None if has_topic_ids else TXN_OFFSET_COMMIT_NAME_UNTIL
 
     def read(self, node_id: int, ask: Ask[str], response: Message) -> ApiResult[str, None]:
         assert isinstance(response, TxnOffsetCommitResponse)
+        (group_id,) = ask.keys
         api_result: ApiResult[str, None] = ApiResult()
-        failed = [one.error_code for topic in response.topics for one in topic.partitions if one.error_code != ErrorCode.NONE]
-        api_result.add_outcome(ask.keys[0], failed[0] if failed else ErrorCode.NONE, None, _PARTITIONS_RULE)
+        failures = (
+            (topic.topic_id, partition.error_code)
+            for topic in response.topics
+            for partition in topic.partitions
+            if partition.error_code != ErrorCode.NONE
+        )
+        topic_id, code = next(failures, (ZERO_UUID, ErrorCode.NONE))
+        if code == ErrorCode.UNKNOWN_TOPIC_ID:
+            names = {topic.topic_id: topic.name for topic in self._groups[group_id].topics()}
+            api_result.refused[group_id] = OffsetsOfDeletedTopic(names.get(topic_id, topic_id.hex()))
+        else:
+            code = ErrorCode.ILLEGAL_GENERATION if code in _OUTDATED_MEMBERSHIP else code
+            api_result.add_outcome(group_id, code, None, _PARTITIONS_RULE)
         return api_result

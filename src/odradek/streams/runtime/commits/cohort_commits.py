@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from itertools import chain
 from operator import itemgetter
@@ -60,11 +61,12 @@ class CohortCommits:
         self._is_writing = True
         try:
             if is_dirty and is_small and not is_urgent and self._can_share() and cohort.may_share(topics):
+                inputs = [partition for task in tasks for partition in task.partitions]
                 share = Share(
                     rank=cohort.rank,
                     writer=self._writer,
                     history=self._history,
-                    identity=self._membership.identity,
+                    identity=replace(self._membership.identity, topic_ids=self._steps.topic_ids(inputs)),
                     send_output=partial(self._steps.send_output, tasks),
                     flush_output=partial(self._steps.flush_output, tasks),
                     send_positions=self._steps.send_positions,

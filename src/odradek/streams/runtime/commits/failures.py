@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Final, final
+from typing import Final, TypeGuard, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.client import BrokerError, ClientError, CommitFailed, Fenced
+from odradek.client.errors import OffsetsOfDeletedTopic
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.streams.errors import FatalError
 from odradek.streams.runtime.checks.history_guard import WritesLost
@@ -32,6 +33,12 @@ _RECOVERABLE: Final = frozenset(
         ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER,
     }
 )
+
+
+def is_rewind(error: BaseException) -> TypeGuard[Exception]:
+    """Whether a log has lost records, or an input topic was deleted. The tasks then have to restart."""
+    cause = error.__cause__ if isinstance(error, SharedCommitFailed) else error
+    return isinstance(cause, LogDiverged | WritesLost | OffsetsOfDeletedTopic)
 
 
 def is_recoverable(error: BaseException) -> bool:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable
+from dataclasses import replace
 from typing import Protocol, final
 
 from odradek.client import ClientError
-from odradek.streams.runtime.checks.history_guard import HistoryGuard, WritesLost
-from odradek.streams.runtime.commits.failures import RETRY_S, FailureTimer, is_recoverable
+from odradek.streams.runtime.checks.history_guard import HistoryGuard
+from odradek.streams.runtime.commits.failures import RETRY_S, FailureTimer, is_recoverable, is_rewind
 from odradek.streams.runtime.commits.schedule import CommitSchedule
 from odradek.streams.runtime.commits.steps import CommitSteps, Offsets, committed_offsets
 from odradek.streams.runtime.group.membership import Membership
@@ -50,7 +51,8 @@ class ExactlyOnce:
             await self._steps.send_positions(offsets)
             await self._writer.flush()
             # Without offsets, the coordinator would not fence the output of punctuators on a member that it has evicted.
-            await self._writer.commit_transaction(offsets or committed_offsets(tasks), self._membership.identity)
+            sent = offsets or committed_offsets(tasks)
+            await self._writer.commit_transaction(sent, replace(self._membership.identity, topic_ids=self._steps.topic_ids(sent)))
             self._steps.on_committed()
         return offsets
 
@@ -86,7 +88,7 @@ class AtLeastOnce:
                 return None
             await self._steps.send_positions(offsets)
             await self._writer.flush()
-            if not await self._attempt(self._membership.commit(offsets)):
+            if not await self._attempt(self._membership.commit(offsets, self._steps.topic_ids(offsets))):
                 return None
             self._steps.on_committed()
         return offsets
@@ -96,7 +98,7 @@ class AtLeastOnce:
         try:
             await request
         except ClientError as error:
-            if isinstance(error, WritesLost) or not is_recoverable(error):
+            if is_rewind(error) or not is_recoverable(error):
                 raise
             self._schedule.retry_in(RETRY_S)
             self._failures.on_failure(error)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import final
 
+from odradek.base.identifiers import Uuid
 from odradek.client import OffsetAndMetadata, TopicPartition
 from odradek.streams.runtime.checks.history_guard import HistoryGuard
 from odradek.streams.runtime.commits.failures import FailureTimer
@@ -65,6 +66,10 @@ class CommitSteps:
 
     async def send_positions(self, offsets: Mapping[TopicPartition, OffsetAndMetadata]) -> None:
         await self._writer.send_positions(self._positions.records(offsets))
+
+    def topic_ids(self, partitions: Collection[TopicPartition]) -> dict[str, Uuid]:
+        """The ids of the topics that the tasks have read."""
+        return self._positions.topic_ids_of(partitions)
 
     def on_committed(self, *, is_shared: bool = False) -> None:
         """Kafka has accepted the commit."""

@@ -12,6 +12,7 @@ from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import OdradekError
+from odradek.base.identifiers import Uuid
 from odradek.client import (
     AdminClient,
     Assignment,
@@ -82,7 +83,7 @@ class ClassicMembership(PartitionAssignor):
 
     @property
     def identity(self) -> GroupMembership:
-        return self.consumer.membership
+        return self.consumer._group_identity
 
     @property
     def confirmed_s(self) -> float:
@@ -128,7 +129,8 @@ class ClassicMembership(PartitionAssignor):
             self._next_rebalance_ms = NO_REBALANCE
             self.consumer.enforce_rebalance(reason)
 
-    async def commit(self, offsets: Mapping[TopicPartition, OffsetAndMetadata]) -> None:
+    async def commit(self, offsets: Mapping[TopicPartition, OffsetAndMetadata], topic_ids: Mapping[str, Uuid]) -> None:
+        """The consumer sends the ids of the topics that it has read."""
         await self.consumer.commit(offsets)
 
     async def committed_offsets(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, OffsetAndMetadata]:

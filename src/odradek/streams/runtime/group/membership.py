@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from odradek.base.errors import OdradekError
+from odradek.base.identifiers import Uuid
 from odradek.client import Consumer, GroupMembership, OffsetAndMetadata, TopicPartition
 from odradek.protocol.message import Message
 from odradek.streams.assignment.task_id import TaskId
@@ -83,7 +84,7 @@ class Membership(Protocol):
     async def step(self) -> None:
         """Called before each poll. This call or the poll raises ShutdownRequested, AssignmentError or ClientError."""
 
-    async def commit(self, offsets: Mapping[TopicPartition, OffsetAndMetadata]) -> None:
+    async def commit(self, offsets: Mapping[TopicPartition, OffsetAndMetadata], topic_ids: Mapping[str, Uuid]) -> None:
         """Commit without a transaction. Raises CommitFailed if the group is rebalancing or has evicted this member."""
 
     async def committed_offsets(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, OffsetAndMetadata]:

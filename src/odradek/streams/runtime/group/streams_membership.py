@@ -6,6 +6,7 @@ import logging
 from collections.abc import Collection, Mapping
 from typing import Final, final
 
+from odradek.base.identifiers import Uuid
 from odradek.client import (
     AdminClient,
     GroupMembership,
@@ -112,8 +113,8 @@ class StreamsMembership:
         if assignment is not None and await self._apply(assignment):
             self._member.acknowledge(assignment)
 
-    async def commit(self, offsets: Mapping[TopicPartition, OffsetAndMetadata]) -> None:
-        await self._member.commit(offsets)
+    async def commit(self, offsets: Mapping[TopicPartition, OffsetAndMetadata], topic_ids: Mapping[str, Uuid]) -> None:
+        await self._member.commit(offsets, topic_ids)
 
     async def committed_offsets(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, OffsetAndMetadata]:
         return await self._member.committed_offsets(partitions)

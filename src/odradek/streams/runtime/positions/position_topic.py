@@ -14,6 +14,7 @@ from contextlib import aclosing, contextmanager
 from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
+from odradek.base.identifiers import ZERO_UUID, Uuid
 from odradek.client import AdminClient, BrokerError, CommitFailed, NewTopic, OffsetAndMetadata, OperationTimedOut, TopicPartition
 from odradek.client.admin.any_type import describe_groups
 from odradek.streams.assignment.partitions import SubtopologyTopics
@@ -55,6 +56,8 @@ class PositionTopic:
         self._reader = PositionReader(admin, self._group_id)
         self._inputs = ApplicationInputs(admin, self._group_id, parts, reports_recreated=clients.environment.reports_lost_input)
         self._input_ids: dict[str, str] = {}
+        # The topic ids at the start of each partition's task. A later task can find a recreated topic while an earlier one still runs.
+        self._task_topic_ids: dict[TopicPartition, str] = {}
         # The group's offsets that `check_start` has accepted. Each is removed when its task starts.
         self._checked: dict[TopicPartition, OffsetAndMetadata | None] = {}
         self._needs_start_record = self._is_first_start = False
@@ -167,8 +170,10 @@ class PositionTopic:
                 self._reader.forget()
             saved = await self._reader.catch_up(waits_for_transactions=True)
         if self._take_checked(partitions, committed) and saved.latest.keys().isdisjoint(missing):
+            self._task_topic_ids |= self.input_ids(partitions)
             return committed
         ids = await self._look_up_ids({partition.topic for partition in partitions})
+        self._task_topic_ids |= self.input_ids(partitions)
         recovered = saved.offsets(missing, ids)
         if self.has_state:
             recreated = saved.recreated([partition for partition in missing if partition not in rewound], ids)
@@ -176,7 +181,7 @@ class PositionTopic:
         if recovered:
             await self._check_not_outdated(committed | recovered, changelogs)
             try:
-                await membership.commit(recovered)
+                await membership.commit(recovered, self.topic_ids_of(recovered))
             except CommitFailed as error:
                 raise OperationTimedOut(f"the saved positions were not committed: {error}") from error
             log.info("the group's offsets are gone; continuing at their saved copy", extra={"partitions": " ".join(map(str, recovered))})
@@ -197,6 +202,16 @@ class PositionTopic:
     def input_ids(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, str]:
         """The ids of the topics to which the offsets of a starting task belong."""
         return {partition: self._input_ids.get(partition.topic, "") for partition in partitions}
+
+    def topic_ids_of(self, partitions: Collection[TopicPartition]) -> dict[str, Uuid]:
+        """The ids to commit with. If one task has an outdated id, its topic gets that id, so that the commit fails."""
+        found: dict[str, str] = {}
+        for partition in partitions:
+            topic_id = self._task_topic_ids.get(partition, "")
+            if topic_id and (partition.topic not in found or topic_id != self._input_ids[partition.topic]):
+                found[partition.topic] = topic_id
+        topic_ids = {name: Uuid(bytes.fromhex(topic_id)) for name, topic_id in found.items()}
+        return {name: topic_id for name, topic_id in topic_ids.items() if topic_id != ZERO_UUID}
 
     def stops_at_gap(self, topic: str) -> bool:
         """Whether a running task has to stop if retention overtakes it in this topic."""
