@@ -81,6 +81,12 @@ def test_acls_of_a_topic_that_is_no_longer_selected_stay():
     assert acl_changes(only_orders, set(), set(owned), owned).deleted == set()
 
 
+def test_denial_follows_only_the_copied_topic_among_those_with_the_targets_alias():
+    denials = [denial("eve", "shipments.west.new"), denial("eve", "west.orders")]
+
+    assert entries_for_copies(UNCONNECTED, denials, ["shipments.west.new"]) == {denial("eve", "east.shipments.west.new")}
+
+
 def test_reverse_flow_does_not_restore_a_revoked_original():
     reverse = replace(UNCONNECTED, naming=Naming("west", "east", keeps_names=True))
     both = {acl("ann", "pay")}

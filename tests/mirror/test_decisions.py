@@ -13,7 +13,7 @@ from odradek.mirror.core.copied_offsets import CopiedOffsets, Run, runs_of
 from odradek.mirror.core.flow import EVERYTHING, SETTINGS_EXCLUDED, SETTINGS_EXCLUDED_DEFAULT, expressions
 from odradek.mirror.core.internal_records import place_key, place_value, read_place, read_run, read_run_key, run_key, run_value
 from odradek.mirror.core.topic_changes import TopicChanges, TopicState, topic_changes
-from odradek.mirror.core.topic_names import Choice, Naming, is_copied
+from odradek.mirror.core.topic_names import Choice, Naming, is_selected
 from tests.sampling import random_seed
 
 
@@ -39,7 +39,8 @@ def test_topics_are_named_and_chosen_by_both_policies(topic: str, copy: str | No
     for expected, keeps_names in ((copy, False), (same_name, True)):
         naming = Naming("east", "west", keeps_names=keeps_names)
 
-        assert (naming.in_target(topic) if is_copied(topic, EVERYTHING, naming) else None) == expected
+        is_copied = is_selected(topic, EVERYTHING, naming) and not naming.came_through_target(topic)
+        assert (naming.in_target(topic) if is_copied else None) == expected
 
 
 def test_a_choice_takes_whole_names_that_are_not_excluded() -> None:

@@ -145,7 +145,7 @@ class StoredCopies:
         progress = dict(stored.progress)
         offsets = defaultdict(CopiedOffsets, await copied_offsets_of(flow) if await has_run(flow) else {})
         if partitions is None:
-            partitions = [partition for partition in progress if flow.copies(partition.topic)]
+            partitions = [partition for partition in progress if flow.selects(partition.topic)]
         ids = await copy_ids_of(flow, target, {partition.topic for partition in partitions})
         ends = await copy_ends_of(flow, target, partitions)
         # What it has copied in between must not look like the records of another writer.

@@ -27,6 +27,7 @@ from odradek.mirror.core.service_state import REPARTITION_SUFFIX
 from odradek.mirror.reading import topic_id_of
 from odradek.mirror.screening import Screening
 from odradek.mirror.topic_keeping import REPLACES_TIMESTAMPS, TIMESTAMP_TYPE
+from odradek.mirror.topic_selection import select_topics
 from odradek.mirror.topic_tail import TIMEOUT_S, first_record
 
 # An unreachable source must not delay a command for long.
@@ -89,7 +90,9 @@ async def topic_lags(flow: Flow, now_ms: int) -> list[TopicLag]:
         ClientError: a request to one of the clusters failed.
     """
     async with Admin(settings=flow.source.admin()) as source, Admin(settings=flow.target.admin()) as target:
-        topics = {name: topic for name, topic in (await source.describe_topics(None)).topics.items() if flow.copies(name)}
+        described = (await source.describe_topics(None)).topics
+        selection = await select_topics(flow, described, target)
+        topics = {name: topic for name, topic in described.items() if name in selection.copied}
         source_ids = {name: topic_id_of(topic) for name, topic in topics.items()}
         partitions = [TopicPartition(name, index) for name, topic in topics.items() for index in topic.partitions]
         starts = (await source.offsets_at(partitions, EARLIEST_TIMESTAMP, timeout_s=TIMEOUT_S)).all()
@@ -115,6 +118,8 @@ async def topic_lags(flow: Flow, now_ms: int) -> list[TopicLag]:
             lag.problems, lag.is_service_state = [held[name]], True
         elif name not in copies.ids and not lag.problems and copies.progress:
             lag.problems.append("it has no copy yet; if the target rejects the topic, the mirror logs the reason")
+    for name, reason in sorted(selection.uncertain.items()):
+        lags[name] = TopicLag(name, flow.naming.in_target(name), len(described[name].partitions), problems=[reason])
     return list(lags.values())
 
 

@@ -16,6 +16,7 @@ from odradek.mirror.core.flow import HAS_PASSWORDS, Flow
 from odradek.mirror.core.topic_changes import TopicState, topic_changes
 from odradek.mirror.reading import topic_id_of
 from odradek.mirror.service_guard import ServiceGuard
+from odradek.mirror.topic_selection import select_topics
 
 log = logging.getLogger("odradek.mirror")
 
@@ -56,7 +57,10 @@ class TopicKeeping:
             ClientError: a request to one of the clusters failed.
         """
         cluster = await self._source.describe_topics(None)
-        chosen = {name: len(topic.partitions) for name, topic in cluster.topics.items() if topic.partitions and self._flow.copies(name)}
+        selection = await select_topics(self._flow, cluster.topics, self._target)
+        chosen = {name: len(topic.partitions) for name, topic in cluster.topics.items() if topic.partitions and name in selection.copied}
+        for name, reason in selection.uncertain.items():
+            self._tell_once(name, reason)
         for name in cluster.topics:
             if self._flow.would_loop(name):
                 self._tell_once(name, "it is copied back under the same name, and would loop forever")

@@ -66,15 +66,16 @@ def without_roles(acls: Collection[Acl], *, knows_groups: bool) -> set[Acl]:
 
 def entries_for_copies(flow: Flow, entries: Collection[Acl], topics: Iterable[str]) -> set[Acl]:
     """Translate the source's topic ACLs to ACLs for the target. `topics` are the source topics that have a copy."""
+    copied_topics = set(filter(flow.selects, topics))
     found = set()
     for entry in entries:
-        if is_pattern(entry) or not flow.copies(entry.name):
+        if is_pattern(entry) or not (flow.copies(entry.name) or entry.name in copied_topics):
             continue
         copied = entry if entry.permission is Permission.DENY else _for_reading(entry)
         if copied is not None:
             found.add(replace(copied, name=flow.naming.in_target(entry.name)))
     denials = Authorizer(entry for entry in entries if is_pattern(entry) and entry.permission is Permission.DENY)
-    for topic in filter(flow.copies, topics):
+    for topic in copied_topics:
         for entry in denials.entries_on(ResourceKind.TOPIC, topic):
             # A denial to write could stop the mirror itself.
             if (copied := _for_reading(entry)) is not None:
@@ -91,7 +92,7 @@ def _for_reading(entry: Acl) -> Acl | None:
 def is_on_copy(flow: Flow, entry: Acl) -> bool:
     """Whether an ACL of the target names the copy of a topic that the flow selects."""
     topic = flow.naming.in_source(entry.name)
-    return not is_pattern(entry) and topic is not None and flow.copies(topic)
+    return not is_pattern(entry) and topic is not None and flow.selects(topic)
 
 
 def acl_changes(flow: Flow, wanted: AbstractSet[Acl], present: AbstractSet[Acl], owned: Mapping[Acl, Ownership]) -> AclChanges:

@@ -9,7 +9,7 @@ from typing import Final, final
 from odradek.base.identifiers import TopicPartition
 from odradek.base.java.regex import compile_pattern
 from odradek.mirror.core.clusters import MirroredCluster
-from odradek.mirror.core.topic_names import Choice, Naming, is_copied
+from odradek.mirror.core.topic_names import Choice, Naming, is_selected
 
 EVERYTHING: Final = Choice((re.compile(".*", re.DOTALL),))
 
@@ -85,10 +85,14 @@ class Flow:
         return replace(self, source=self.target, target=self.source, naming=naming, back=None)
 
     def copies(self, topic: str) -> bool:
-        """Whether the flow copies a source topic."""
+        """Whether the name alone shows that the flow copies a source topic. `topic_selection` decides for the other selected topics."""
+        return self.selects(topic) and not self.naming.came_through_target(topic)
+
+    def selects(self, topic: str) -> bool:
+        """Whether the flow copies a source topic, unless it came through the target."""
         if self.withholds(topic):
             return False
-        return is_copied(topic, self.topics, self.naming, with_heartbeats=self.with_heartbeats) and not self.would_loop(topic)
+        return is_selected(topic, self.topics, self.naming, with_heartbeats=self.with_heartbeats) and not self.would_loop(topic)
 
     def may_copy_passwords(self, topic: str) -> bool:
         """The passwords of a secured source's connectors are copied only if `topics` has the name of their topic."""

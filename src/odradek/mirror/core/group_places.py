@@ -45,7 +45,7 @@ def places_in_copy(
                 places.append(place)
             continue
         known = offsets.get(partition)
-        copy_offset = None if known is None or not flow.copies(partition.topic) else known.translated(one.offset)
+        copy_offset = None if known is None or not flow.selects(partition.topic) else known.translated(one.offset)
         if known is not None and copy_offset is not None:
             copy = TopicPartition(flow.naming.in_target(partition.topic), partition.partition)
             places.append(GroupPlace(copy, one.offset, copy_offset, one.metadata, known.may_be_early(one.offset, copy_offset)))
@@ -71,7 +71,7 @@ def places_in_original(
     places = []
     for partition, one in sorted(committed.items()):
         topic = back.naming.in_source(partition.topic)
-        original = None if topic is None or not back.copies(topic) else TopicPartition(topic, partition.partition)
+        original = None if topic is None or not back.selects(topic) else TopicPartition(topic, partition.partition)
         known = None if original is None else offsets.get(original)
         offset = None if known is None else known.translated_back(one.offset)
         if known is not None and original is not None and offset is not None:
@@ -85,7 +85,12 @@ def translation_warnings(flow: Flow, group: str, committed: Iterable[TopicPartit
         yield f"the group {group} may read records of {', '.join(early)} again, because the mirror has thinned out its older offset ranges"
     if reordered := [str(place.copy) for place in places if place.is_reordered]:
         yield f"the group {group} may read records of {', '.join(reordered)} again, because the two clusters have them in different orders"
-    copies = {TopicPartition(flow.naming.in_target(one.topic), one.partition) for one in committed if flow.copies(one.topic)}
+    placed_topics = {place.copy.topic for place in places}
+    copies = {
+        flow.copy_of(partition)
+        for partition in committed
+        if flow.copies(partition.topic) or flow.naming.in_target(partition.topic) in placed_topics
+    }
     if places and (omitted := sorted(copies - {one.copy for one in places})):
         yield (
             f"the group {group} gets no offset for {', '.join(map(str, omitted))}, because no replicated record precedes a commit; "

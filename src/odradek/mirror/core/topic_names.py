@@ -42,7 +42,7 @@ class Naming:
         return copy.removeprefix(prefix) if copy.startswith(prefix) else None
 
     def came_through_target(self, topic: str) -> bool:
-        """Whether the topic originates from the target or has passed through it."""
+        """Whether the name suggests that the topic originates from the target, or has passed through it."""
         if self.keeps_names and not self.is_heartbeats(topic):
             return False
         return self.target in topic.split(self.separator)[:-1]
@@ -76,8 +76,10 @@ class Choice:
         return any(compile_pattern(text) in self.included for text in (name, name.replace(".", r"\.")))
 
 
-def is_copied(topic: str, choice: Choice, naming: Naming, *, with_heartbeats: bool = True) -> bool:
-    """Whether the flow copies the topic."""
-    if naming.is_internal(topic) or naming.came_through_target(topic):
+def is_selected(topic: str, choice: Choice, naming: Naming, *, with_heartbeats: bool = True) -> bool:
+    """Whether the flow copies the topic, unless it came through the target."""
+    if naming.is_internal(topic):
         return False
-    return with_heartbeats if naming.is_heartbeats(topic) else choice.takes(topic)
+    if naming.is_heartbeats(topic):
+        return with_heartbeats and not naming.came_through_target(topic)
+    return choice.takes(topic)
