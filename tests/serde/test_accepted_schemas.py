@@ -12,6 +12,7 @@ import pytest
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
 from google.protobuf.descriptor_pool import DescriptorPool
 from google.protobuf.message_factory import GetMessageClass
+from jsonschema import Draft202012Validator
 
 from odradek.client.serialization import WouldWait, without_waiting
 from odradek.schema.json_schema.patterns import python_pattern
@@ -129,6 +130,47 @@ def test_json_validation_does_not_backtrack(url):
         serde.serialize("words", {"a": hard})
     with pytest.raises(UnfitValue, match="does not match any of the regexes"):
         serde.serialize("words", {hard: "a"})
+
+
+@pytest.mark.parametrize("draft", ["2019-09", "2020-12"])
+def test_unevaluated_properties_do_not_backtrack(url, draft):
+    words = {"patternProperties": {r"^(\w+\s?)*$": True}}
+    schema = {"$schema": f"https://json-schema.org/draft/{draft}/schema", "$defs": {"words": words}, "unevaluatedProperties": False}
+    serde = JsonSchemaSerde(url, schema | {"allOf": [{"$ref": "#/$defs/words"}]})
+
+    serde.serialize(f"unevaluated-{draft}", {"café au lait": 1})
+    with pytest.raises(UnfitValue, match="Unevaluated properties"):
+        serde.serialize(f"unevaluated-{draft}", {"a" * 100 + "!": 1})
+
+
+def test_referenced_schema_of_another_draft_does_not_backtrack():
+    other = {"$schema": "http://json-schema.org/draft-04/schema#", "pattern": r"^(\w+\s?)*$", "multipleOf": 0.01}
+    validator = validator_of('{"$ref": "other.json"}', {"other.json": json.dumps(other)})
+
+    assert [validator.is_valid(value) for value in ("thé vert", "a" * 100 + "!", 19.99)] == [True, False, True]
+
+
+@pytest.mark.parametrize(
+    "applied",
+    [
+        {"properties": {"a": True}, "patternProperties": {"^b": True}},
+        {"additionalProperties": {"const": 1}},
+        {"anyOf": [{"properties": {"a": {"const": 1}}}, {"properties": {"b": {"const": 1}}}]},
+        {"oneOf": [{"properties": {"a": True}, "required": ["a"]}, {"unevaluatedProperties": {"const": 2}}]},
+        {"if": {"properties": {"a": {"const": 1}}}, "then": {"properties": {"b": True}}, "else": {"properties": {"c": True}}},
+        {"properties": {"a": True}, "dependentSchemas": {"a": {"properties": {"b": True}}}},
+        {"$dynamicRef": "#part", "$defs": {"part": {"$dynamicAnchor": "part", "properties": {"c": True}}}},
+        {"not": {"not": {"properties": {"a": True}}}},
+    ],
+)
+@pytest.mark.parametrize("rest", [False, {"const": 2}])
+def test_unevaluated_properties_agree_with_the_library(applied, rest):
+    schema = {"$schema": "https://json-schema.org/draft/2020-12/schema", **applied, "unevaluatedProperties": rest}
+    validator, oracle = validator_of(json.dumps(schema), {}), Draft202012Validator(schema)
+
+    for numbers in product(range(3), repeat=3):
+        value = {name: number for name, number in zip("abc", numbers, strict=True) if number}
+        assert validator.is_valid(value) == oracle.is_valid(value), value
 
 
 @pytest.mark.parametrize("hard", [["a" * 40 + "!"], ["a" * 22 + "!"] * 2_000], ids=["one", "many"])

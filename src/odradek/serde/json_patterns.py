@@ -43,9 +43,14 @@ def reset_time_limit() -> None:
     _backtracking.spent_s = 0.0
 
 
+def matches(pattern: str, text: str) -> bool:
+    """A pattern is untranslated if a `$ref` points into data, such as a `default`, or into a metaschema."""
+    return (pattern if isinstance(pattern, Pattern) else Pattern(pattern)).matches(text)
+
+
 @final
 class Pattern(str):
-    """The translation for `re`, which is what jsonschema's own keywords need. Error messages show the pattern as it was written."""
+    """The translation for `re`. Error messages show the pattern as it was written."""
 
     __slots__ = ("_written",)
     _written: str

@@ -24,7 +24,8 @@ from odradek.schema.json_schema.keywords import FORMS, Draft, Form, complaint, d
 from odradek.schema.json_schema.library import all_documents, check_keywords, used_schemas
 from odradek.schema.parsed_schema import InvalidSchema
 from odradek.serde.errors import SerdeError
-from odradek.serde.json_patterns import Pattern
+from odradek.serde.json_patterns import Pattern, matches
+from odradek.serde.json_unevaluated import unevaluated_properties
 
 _DIALECTS: Final[Mapping[Draft, tuple[Any, Any]]] = {
     Draft.DRAFT_4: (Draft4Validator, DRAFT4),
@@ -33,6 +34,7 @@ _DIALECTS: Final[Mapping[Draft, tuple[Any, Any]]] = {
     Draft.DRAFT_2019_09: (Draft201909Validator, DRAFT201909),
     Draft.DRAFT_2020_12: (Draft202012Validator, DRAFT202012),
 }
+_DRAFT_BY_CLASS: Final = {validator_class: draft for draft, (validator_class, _) in _DIALECTS.items()}
 _DATA_KEYWORDS: Final = frozenset({"const", "default", "enum", "examples"})
 _BY_NAME: Final = (Form.SCHEMAS_BY_NAME, Form.DEFINITIONS, Form.DEPENDENCIES, Form.NAMES_BY_NAME)
 
@@ -86,7 +88,7 @@ def _adapted(schema: JsonValue, draft: Draft, root_draft: Draft) -> Any:
     adapted: dict[str, Any] = {}
     for keyword, value in schema.items():
         form = FORMS[draft].get(keyword)
-        # At a `$schema`, jsonschema switches to its own validator class, which lacks our `multipleOf`.
+        # Each `$schema` costs a change of the validator class.
         is_redundant = keyword == "$schema" and draft == root_draft
         is_invalid = form is not None and complaint(form, value) is not None
         if is_redundant or is_invalid:
@@ -110,22 +112,30 @@ def _plain(value: JsonValue) -> Any:
 
 @cache
 def _validator_class(draft: Draft) -> Any:
-    keywords = {
+    library_class = _DIALECTS[draft][0]
+    keywords: dict[str, Any] = {
         "multipleOf": _multiple_of,
         "pattern": _pattern,
         "patternProperties": _pattern_properties,
         "additionalProperties": _additional_properties,
     }
-    return extend(_DIALECTS[draft][0], keywords)
+    if "unevaluatedProperties" in library_class.VALIDATORS:
+        keywords["unevaluatedProperties"] = unevaluated_properties
+    own_class: Any = extend(library_class, keywords)
+    library_evolve = own_class.evolve
 
+    def evolve(validator: Any, **changes: Any) -> Any:
+        """At a `$schema`, jsonschema switches to its own class for that draft, which lacks our keywords."""
+        evolved = library_evolve(validator, **changes)
+        other_draft = _DRAFT_BY_CLASS.get(type(evolved))
+        return evolved if other_draft is None else _validator_class(other_draft)(evolved.schema, _resolver=evolved._resolver)
 
-def _matches(pattern: str, text: str) -> bool:
-    """A pattern is untranslated if a `$ref` points into data, such as a `default`, or into a metaschema."""
-    return (pattern if isinstance(pattern, Pattern) else Pattern(pattern)).matches(text)
+    own_class.evolve = evolve
+    return own_class
 
 
 def _pattern(validator: Any, pattern: str, instance: Any, _: Any) -> Iterator[Any]:
-    if validator.is_type(instance, "string") and not _matches(pattern, instance):
+    if validator.is_type(instance, "string") and not matches(pattern, instance):
         yield ValidationError(f"{instance!r} does not match {pattern!r}")
 
 
@@ -134,14 +144,14 @@ def _pattern_properties(validator: Any, patterns: Any, instance: Any, _: Any) ->
         return
     for pattern, subschema in patterns.items():
         for name, value in instance.items():
-            if _matches(pattern, name):
+            if matches(pattern, name):
                 yield from validator.descend(value, subschema, path=name, schema_path=pattern)
 
 
 def _additional_properties(validator: Any, allowed: Any, instance: Any, schema: Any) -> Iterator[Any]:
     if (patterns := schema.get("patternProperties")) and validator.is_type(instance, "object"):
         named, schema = schema.get("properties", {}), {}
-        instance = {name: one for name, one in instance.items() if name not in named and not any(_matches(each, name) for each in patterns)}
+        instance = {name: one for name, one in instance.items() if name not in named and not any(matches(each, name) for each in patterns)}
         if instance and allowed is False:
             names, regexes = (", ".join(map(repr, sorted(one))) for one in (instance, patterns))
             yield ValidationError(f"{names} {'does' if len(instance) == 1 else 'do'} not match any of the regexes: {regexes}")
