@@ -72,6 +72,7 @@ class KeeperOptions:
     interval_ms: int
     registry: str
     has_schema_types: bool
+    registry_settings: Mapping[str, str] | None = None
 
 
 @final
@@ -103,7 +104,7 @@ class Keeper:
         self._pool = pool
         self._opened: dict[str, tuple[tuple[Uuid, bool, str], TopicKeeping]] = {}
         self._failed: set[str] = set()
-        self._registry = RegistryClient(options.registry.split(",")) if options.registry else None
+        self._registry = RegistryClient(options.registry.split(","), options.registry_settings) if options.registry else None
         self._rounds = Rounds(pa.total_allocated_bytes)
 
     async def run(self, assignment: Assignment) -> None:

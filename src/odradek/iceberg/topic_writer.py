@@ -36,7 +36,7 @@ from odradek.iceberg.event_columns import drop_columns, follow_types
 from odradek.iceberg.keyed_records import KeyedRecords
 from odradek.iceberg.registered_values import RegisteredValues
 from odradek.iceberg.table_history import TableHistory
-from odradek.iceberg.undecoded_values import has_schema_ids
+from odradek.iceberg.undecoded_values import has_any_schema_id, has_schema_ids
 from odradek.iceberg.wider_columns import WiderColumns
 from odradek.tables.copy_audit import EXACT_PROPERTY, TAG, VERSIONS_PROPERTY, WARNING_PROPERTY, CopyAudit
 from odradek.tables.iceberg_table import CHECKS_MISFITS_PROPERTY, DECODES_KEYS_PROPERTY, IcebergTable, TableOwner
@@ -139,6 +139,9 @@ class TopicKeeping:
 
     @property
     def _values(self) -> RegisteredValues | None:
+        """A table that has undecoded values keeps that format, so that its column does not mix two."""
+        if UNDECODED_PROPERTY in self._properties:
+            return None
         return self._registered.exact if self._registered and self._is_exact else self._registered
 
     async def catch_up(self, partitions: Collection[TopicPartition]) -> int:
@@ -228,16 +231,16 @@ class TopicKeeping:
         return gathered.records_count
 
     def _append(self, tables: Sequence[pa.Table], expected: Mapping[int, LogPosition], positions: Mapping[int, LogPosition]) -> None:
+        # The warning of a table that has been dropped does not apply to its successor.
+        self._table.defaults.pop(UNDECODED_PROPERTY, None)
         raw = pa.concat_tables(tables)
         keyed = self._keyed(raw) if self._table.is_keyed else None
         if keyed is not None:
             raw = keyed.records
             tables = [raw, raw.filter(raw.column("value").is_valid())]
             self._report({})
-        # The warning of a table that has been dropped does not apply to its successor.
-        self._table.defaults.pop(UNDECODED_PROPERTY, None)
         layout = self._layout(tables) if keyed is None else self._followed(self._layout(tables), keyed)
-        if self._values is None and (layout.typed or self._form is Form.SCHEMA):
+        if self._registered is None and (layout.typed or self._form is Form.SCHEMA):
             raise OdradekError("column types from schemas need a registry: set odradek.iceberg.registry")
         rows, misfits = self._rows(layout, raw, keyed)
         if self._values is None:
@@ -290,9 +293,10 @@ class TopicKeeping:
     def _keyed(self, raw: pa.Table) -> KeyedRecords:
         keys = None
         if self._properties.get(DECODES_KEYS_PROPERTY) == "true":
-            if self._values is None:
+            if self._values is not None:
+                keys = self._values.written_keys(self._topic, raw)
+            elif has_any_schema_id(raw):
                 raise OdradekError("the keyed table was created with a registry, which identifies its keys: set odradek.iceberg.registry")
-            keys = self._values.written_keys(self._topic, raw)
         values = None if self._values is None else self._values.written_values(self._topic, raw)
         keyed = KeyedRecords(
             raw, keys, values, has_one_partition=self._has_one_partition, is_exact=self._is_exact, placeholder=self.placeholder

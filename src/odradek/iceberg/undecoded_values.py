@@ -25,7 +25,13 @@ def has_schema_ids(records: pa.Table) -> bool:
     return 2 * sum(found) > len(sample) and not are_longs
 
 
-def _has_schema_id(row: Mapping[str, Any]) -> bool:
+def has_any_schema_id(records: pa.Table) -> bool:
+    """Whether any key or value names a schema."""
+    rows = records.select(["key", "value", "headers"]).to_pylist()
+    return any(_has_schema_id(row, part) for row in rows for part in ("key", "value") if row[part] is not None)
+
+
+def _has_schema_id(row: Mapping[str, Any], part: str = "value") -> bool:
     headers = [Header(header["key"], header["value"]) for header in row["headers"] or ()]
-    frame = find_frame(row["value"], headers, is_key=False)
+    frame = find_frame(row[part], headers, is_key=part == "key")
     return frame is not None and frame.schema_id != 0

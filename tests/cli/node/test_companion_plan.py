@@ -7,7 +7,7 @@ import pytest
 
 from odradek.broker.formatting import format_if_empty
 from odradek.cli.node import companion_choice, up
-from odradek.cli.node.companion_plan import plan_servers
+from odradek.cli.node.companion_plan import plan_servers, registry_properties
 from odradek.cli.node.properties import up_properties
 from odradek.cli.node.secured_node import secured
 from odradek.cli.node.security_folder import read_node_password, read_user_password
@@ -139,3 +139,20 @@ def test_switch_to_kafka_acls_lasts_without_the_flag(tmp_path):
 def test_kafka_acls_are_rejected_on_an_open_node(tmp_path):
     with pytest.raises(CommandFailed, match="needs an authorizer"):
         plan(tmp_path / "data", "--sql", "--kafka-acls")
+
+
+@pytest.mark.parametrize(
+    ("words", "given", "has_registry"),
+    [
+        (["--all"], {}, True),
+        (["--registry", "--users", "users.txt"], {}, False),
+        (["--registry", "--users", "users.txt"], {"confluent.basic.auth.user.info": "ann:secret"}, True),
+    ],
+)
+def test_iceberg_tables_use_the_registry_if_the_node_can_authenticate(words, given, has_registry):
+    parser = argparse.ArgumentParser()
+    up.add_arguments(parser)
+
+    found = registry_properties(parser.parse_args(words), given, None)
+
+    assert found.get("odradek.iceberg.registry") == (found["confluent.schema.registry.url"] if has_registry else None)

@@ -35,6 +35,10 @@ from odradek.config.broker.own_settings import (
     ICEBERG_REGISTRY,
     ICEBERG_SCHEMA_TYPES,
     ICEBERG_WAREHOUSE,
+    OWN_SETTINGS,
+    SCHEMA_REGISTRY_TOKEN,
+    SCHEMA_REGISTRY_URL,
+    SCHEMA_REGISTRY_USER_INFO,
 )
 from odradek.config.settings import Settings
 from odradek.metadata.delta import MetadataDelta
@@ -48,6 +52,7 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 LIBRARIES: Final = ("pyarrow", "pyiceberg", "sqlalchemy", "msgspec")
+_REGISTRY_SECURITY_PREFIXES: Final = ("confluent.ssl.", SCHEMA_REGISTRY_USER_INFO.name, SCHEMA_REGISTRY_TOKEN.name)
 PROGRAM: Final = "odradek.iceberg"
 # How often the process is checked.
 LOOK_INTERVAL_S: Final = 1.0
@@ -177,7 +182,17 @@ class KeeperProcess:
             "interval_ms": self._settings[ICEBERG_COMMIT_INTERVAL_MS],
             "registry": self._settings[ICEBERG_REGISTRY],
             "has_schema_types": self._settings[ICEBERG_SCHEMA_TYPES],
+            "registry_settings": self._registry_settings(),
         }
+
+    def _registry_settings(self) -> dict[str, str]:
+        """The credentials and certificates of schema validation. They must not reach another registry."""
+        if self._settings[ICEBERG_REGISTRY] != self._settings[SCHEMA_REGISTRY_URL]:
+            return {}
+        given = {name: text for name, text in self._settings.given.items() if name in OWN_SETTINGS and text}
+        if SCHEMA_REGISTRY_TOKEN.name in given:
+            given.pop(SCHEMA_REGISTRY_USER_INFO.name, None)
+        return {name.removeprefix("confluent."): text for name, text in given.items() if name.startswith(_REGISTRY_SECURITY_PREFIXES)}
 
     def _start(self) -> ChildProcess:
         from odradek.config.redaction import redacted_text

@@ -109,17 +109,18 @@ def plan_servers(options: argparse.Namespace, settings: Settings, logins: Securi
 
 
 def registry_properties(options: argparse.Namespace, given: Mapping[str, str], logins: SecurityFolder | None) -> dict[str, str]:
-    """The defaults with which a node validates schema ids against the registry of `up`. Replaces a registry port of 0 in `options`."""
+    """The defaults that give schema validation and Iceberg tables the registry of `up`. Replaces a registry port of 0 in `options`."""
     ports = chosen_ports(options)
     if REGISTRY not in ports or "confluent.schema.registry.url" in given:
         return {}
     host = HOST_DEFAULT if (options.users is not None or options.kafka_acls) and logins is None else options.host or HOST_DEFAULT
     options.registry_port = ports[REGISTRY] or free_server_port(host, {*ports.values(), options.postgres_port, options.port})
-    return {
-        "confluent.schema.registry.url": _url(host, options.registry_port, logins),
-        **_trust("confluent.", logins),
-        **_registry_login("confluent.", options, logins),
-    }
+    url = _url(host, options.registry_port, logins)
+    found = {"confluent.schema.registry.url": url, **_trust("confluent.", logins), **_registry_login("confluent.", options, logins)}
+    requires_credentials = options.users is not None or options.kafka_acls
+    if not requires_credentials or "confluent.basic.auth.user.info" in found | dict(given):
+        found["odradek.iceberg.registry"] = url
+    return found
 
 
 def _allowed_hosts(options: argparse.Namespace) -> list[str]:

@@ -196,7 +196,8 @@ ICEBERG_COMMIT_INTERVAL_MS = integer(
 ICEBERG_REGISTRY = string(
     "odradek.iceberg.registry",
     "",
-    "The URL of the schema registry for topics with Iceberg tables; the fields of their values become columns.",
+    "The URL of the schema registry for topics with Iceberg tables; the fields of their values become columns. "
+    "If it equals confluent.schema.registry.url, the credentials and certificates of that registry apply.",
 )
 
 ICEBERG_SCHEMA_TYPES = boolean(
