@@ -109,6 +109,16 @@ def test_validation_rejects_a_reference_to_a_provider_that_is_not_listed(tmp_pat
         assert f"add {provider} to the worker's config.providers" in problems[name][0]
 
 
+@pytest.mark.parametrize("name", ["database.password", "tls.key.password"])
+@pytest.mark.parametrize("connector", ["postgres-changes", "mysql-changes"])
+def test_no_password_of_a_database_source_is_sent_as_a_reference(connector, name):
+    config = {"name": "c", "connector.class": connector, name: "${vault:db:password}"}
+
+    problems = asyncio.run(validated(Catalog.installed(), config, {}, ConfigProviders.of({}), DEFAULTS_REVISION)).problems
+
+    assert "add vault to the worker's config.providers" in problems[name][0]
+
+
 @dataclass(frozen=True, kw_only=True)
 class LeakySettings:
     leaky_password: Password = setting("A password.")

@@ -173,15 +173,6 @@ def test_missing_prerequisite_creates_nothing(shop):
     assert (len(shop.commands()), shop.configs()) == (count, [])
 
 
-@pytest.mark.parametrize(("password", "is_reference"), [("${env:SHOP_PASSWORD}", True), ("plain-password", False)])
-def test_failed_connection_with_a_reference_names_the_config_providers(shop, password, is_reference):
-    shop.worker.tables[shop.name] = []
-    shop.worker.problems = [{"problem": "password authentication failed.", "remedy": "Check the password."}]
-    with pytest.raises(SqlError, match=r"(?s)authentication failed.*Check the password") as raised:
-        shop.run(f"CREATE SOURCE @ FROM 'postgresql://app@127.0.0.1/shop' WITH (PASSWORD = '{password}')")
-    assert ("config.providers" in str(raised.value)) == is_reference
-
-
 def test_failed_connector_is_removed(shop):
     shop.worker.task = {"id": 0, "state": "FAILED", "trace": "all replication slots are in use"}
     with pytest.raises(SqlError, match=r"(?s)slots are in use.*Nothing was created"):

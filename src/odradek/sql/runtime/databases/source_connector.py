@@ -16,7 +16,6 @@ from odradek.changes.source_config import (
 )
 from odradek.sql.errors import SqlError
 from odradek.sql.language.catalog.databases import DatabaseSource
-from odradek.sql.language.syntax.secrets import SECRET_REFERENCE
 from odradek.sql.language.syntax.statements import CreateDatabaseSource
 from odradek.sql.runtime.server.errors import ConnectFailed, Unavailable
 from odradek.sql.runtime.server.managed_connector import Deletion, ManagedConnector, hiding_secrets, sentences
@@ -30,10 +29,6 @@ _LOGIN_SETTINGS: Final = ("database.hostname", "database.port", "database.other.
 # A worker gives a task 5 seconds to stop by default, and checks an abandoned one every 5 seconds.
 APPLIED_S_MAX: Final = 15.0
 _POLL_S: Final = 0.05
-_REFERENCE_REMEDY: Final = (
-    "The password is a reference to a secret. Check that the Connect worker's config.providers lists its provider, "
-    "because the worker otherwise sends the reference itself as the password."
-)
 
 
 class Prerequisites(NamedTuple):
@@ -43,10 +38,6 @@ class Prerequisites(NamedTuple):
     warnings: list[str]
     # What the source would change for the application and its DBA.
     effects: list[str]
-
-
-def _has_secret_reference(config: dict[str, str]) -> bool:
-    return any(SECRET_REFERENCE.fullmatch(config.get(name, "")) for name in _PASSWORD_SETTINGS)
 
 
 @final
@@ -79,11 +70,7 @@ class SourceConnector(ManagedConnector):
             warnings = [*found["warnings"], *(item for item in found["problems"] if item["problem"] in outdated)]
             if problems:
                 message = f"The source {self._database.name} cannot follow its database: " + "\n".join(item["problem"] for item in problems)
-                remedies = [item["remedy"] for item in problems if item["remedy"]]
-                # A check that could not connect has found no tables.
-                if not found["tables"] and _has_secret_reference(config):
-                    remedies.append(_REFERENCE_REMEDY)
-                hint = "\n".join(remedies)
+                hint = "\n".join(item["remedy"] for item in problems if item["remedy"])
                 raise SqlError(message, hint=hint or None, sqlstate=UNREADABLE_TABLE if found.get("has_unreadable_tables") else None)
         listed = [f"{schema}.{table}" for schema, table in self._database.selection or ()]
         if missing := [collection for collection in listed if collection not in found["tables"]]:
