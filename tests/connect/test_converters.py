@@ -33,7 +33,6 @@ from odradek.connect.data.schema import (
     struct_of,
 )
 from odradek.connect.tasks.java_keys import JavaKeys
-from odradek.serde.losses import report_loss
 
 JSON = "org.apache.kafka.connect.json.JsonConverter"
 ALL_TYPES = struct_of(
@@ -110,17 +109,12 @@ def test_decimal_keeps_its_digits_when_it_is_written_as_a_number() -> None:
 
 @pytest.mark.parametrize("has_envelope", [False, True])
 @pytest.mark.parametrize("number", ["99999999999999.99", "0.1000000000000000000001", "9007199254740993e0"])
-def test_json_converter_warns_once_for_each_topic_when_it_rounds(has_envelope, number, caplog) -> None:
-    report_loss.cache_clear()
+def test_json_converter_keeps_the_digits_of_a_schemaless_decimal(has_envelope, number) -> None:
     converter = values(converter=JSON, converter_schemas_enable=str(has_envelope))
-    exact = '0.30000000000000004, 1.50000000000000000000, 123456789012345678901234567890, "0.1000000000000000000001"'
-    counts = []
-    for topic, numbers in (("a", exact), ("a", number), ("a", number), ("b", number)):
-        text = f'{{"prices": [{numbers}]}}'
-        found = converter.read(topic, (f'{{"schema":null,"payload":{text}}}' if has_envelope else text).encode(), ())
-        assert (found, str(found[0]["prices"][0])) == ((json.loads(text), None), str(json.loads(text)["prices"][0]))
-        counts.append(caplog.text.count("JsonConverter rounds it to a double"))
-    assert counts == [0, 1, 1, 2]
+    text = f'{{"prices":[{number}]}}'
+    data = (f'{{"schema":null,"payload":{text}}}' if has_envelope else text).encode()
+    for _ in range(2):
+        assert converter.write("t", *converter.read("t", data, ()), []) == data
 
 
 def test_payload_has_the_same_bytes_with_the_fast_encoder():

@@ -57,6 +57,14 @@ def double_or_long(text: str) -> float:
     return float(number) if type(number) is LongNumber and Decimal(f"{float(number):.17g}") == Decimal(text) else number
 
 
+def is_rounded_by_double(value: object) -> bool:
+    """Whether the value is a LongNumber or a Decimal with digits that a double loses. A printed double has none."""
+    if not isinstance(value, LongNumber | Decimal) or not (exact := Decimal(str(value))).is_finite():
+        return False
+    near = float(value)
+    return exact not in (Decimal(repr(near)), Decimal(f"{near:.17g}"), Decimal(near))
+
+
 def is_exact_double(integer: int) -> bool:
     return integer.bit_length() <= 1023 and float(integer) == integer
 

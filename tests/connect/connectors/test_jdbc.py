@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 import sqlalchemy
 
+from odradek.base import long_numbers
 from odradek.base.errors import OdradekError, SettingError
 from odradek.connect.connectors.jdbc import new_rows
 from odradek.connect.connectors.jdbc.column_schemas import schema_of_column, struct_value
@@ -30,7 +31,6 @@ from odradek.connect.databases.database import Database
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.harness import SourceRun, try_sink, try_source
 from odradek.connect.plugin.settings import settings_from
-from odradek.serde.losses import report_loss
 from tests.support.database_server import DatabaseServer, missing_reason
 
 pytestmark = [pytest.mark.timeout(240)]
@@ -210,12 +210,16 @@ def test_default_converter_carries_a_long_decimal_to_its_column(url):
     assert run(url, "SELECT amount FROM amounts") == [(amount,)]
 
 
-def test_long_decimal_in_an_inferred_column_is_logged(url, caplog):
-    report_loss.cache_clear()
-    value, _ = LenientValues().read("inferred_amounts", b'{"amount": 0.10000000000000000001}', ())
-    assert try_sink(JdbcSink, {"connection.url": url, "auto.create": "true"}, [record("inferred_amounts", value)]).reported == []
-    assert run(url, "SELECT amount FROM inferred_amounts") == [(0.1,)]
-    assert "a long decimal in a floating-point column" in caplog.text
+@pytest.mark.parametrize("parse", [long_numbers.loads, Decimal])
+def test_long_decimal_fails_in_a_floating_point_column_unless_the_loss_is_accepted(url, parse):
+    table = f"doubles_{parse.__name__.lower()}"
+    run(url, f"CREATE TABLE {table} (amount DOUBLE PRECISION)")
+    # C prints the double 0.1 with 17 digits.
+    printed, long = ([record(table, {"amount": parse(text)})] for text in ("0.10000000000000001", "0.20000000000000000001"))
+    assert try_sink(JdbcSink, {"connection.url": url}, printed).reported == []
+    assert "lossy.writes.enabled" in str(try_sink(JdbcSink, {"connection.url": url}, long).reported)
+    assert try_sink(JdbcSink, {"connection.url": url, "lossy.writes.enabled": "true"}, long).reported == []
+    assert run(url, f"SELECT amount FROM {table} ORDER BY amount") == [(0.1,), (0.2,)]
 
 
 def test_string_key_may_be_a_guid_or_an_envelope(url):

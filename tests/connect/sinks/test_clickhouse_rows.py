@@ -6,6 +6,7 @@ from itertools import count
 
 import pytest
 
+from odradek.base import long_numbers
 from odradek.connect.connectors.clickhouse import ClickHouseSink
 from odradek.connect.data import debezium_types as debezium
 from odradek.connect.data.schema import INT32, array_of, struct_of
@@ -54,6 +55,7 @@ def table(clickhouse):
         ("Nullable(Decimal(10, 2))", {"scale": 2, "value": b"\x07\xcf"}, debezium.VARIABLE_SCALE_DECIMAL, "19.99"),
         ("UInt64", 2**64 - 1, None, str(2**64 - 1)),
         ("Int32 DEFAULT 7", None, None, "7"),
+        ("Array(Int8) DEFAULT []", None, None, "[]"),
     ],
 )
 def test_a_value_keeps_its_meaning(table, column_type, value, schema, stored):
@@ -92,6 +94,12 @@ def test_a_value_outside_its_column_is_rejected(table, column_type, value, schem
         ("Date", 1_000, debezium.TIMESTAMP),
         ("Decimal(4, 1)", Decimal("0.25"), None),
         ("Int8", None, None),
+        ("Array(Int8)", None, None),
+        ("Array(Array(Int8))", [None], None),
+        ("Map(String, Int8)", None, None),
+        ("Tuple(a Int8)", None, None),
+        ("Float64", long_numbers.loads("0.10000000000000000001"), None),
+        ("Float64", Decimal("0.10000000000000000001"), None),
     ],
 )
 def test_lost_digits_and_nulls_fail_the_record_unless_they_are_accepted(table, column_type, value, schema):

@@ -2,10 +2,10 @@
 
 import json
 
+from odradek.connect.converters.json_converter import JsonConverter, LenientValues
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import INT32, INT64, STRING, struct_of
 from odradek.connect.transforms.chain import transformation_of
-from odradek.serde.losses import report_loss
 
 ROW = {"id": "1", "aggregatetype": "order", "aggregateid": "7", "payload": "{}", "at": None}
 
@@ -38,11 +38,12 @@ def test_objects_of_an_array_may_have_different_fields():
     assert event.value_schema.by_name["lines"].items == struct_of(fields, name="payload.lines", is_optional=True)
 
 
-def test_a_rounded_decimal_of_an_expanded_payload_is_logged(caplog):
-    report_loss.cache_clear()
-    assert (routed('{"n": 0.1}', table_expand_json_payload="true").value, caplog.text) == ({"n": 0.1}, "")
-    assert routed('{"n": 0.10000000000000000001}', table_expand_json_payload="true").value == {"n": 0.1}
-    assert "a long decimal in an expanded outbox payload" in caplog.text
+def test_an_expanded_payload_keeps_the_digits_of_a_long_decimal():
+    payload = '{"prices":[0.10000000000000000001,0.5,1]}'
+    event = routed(payload, table_expand_json_payload="true")
+    assert LenientValues().write("t", event.value, event.value_schema, []) == payload.encode()
+    converter = JsonConverter(JsonConverter.settings_class())
+    assert b"[0.10000000000000000001,0.5," in converter.write("t", event.value, event.value_schema, [])
 
 
 def test_outbox_defaults():

@@ -15,6 +15,7 @@ from decimal import Decimal
 from functools import lru_cache
 from typing import Any, Final, Literal, final
 
+from odradek.base.long_numbers import is_rounded_by_double
 from odradek.changes.column_types import DEBEZIUM_TIMES
 from odradek.connect.connectors.jdbc.change_values import restored
 from odradek.connect.connectors.jdbc.values import schemaless_decimal
@@ -53,7 +54,7 @@ class ClickHouseType:
 
 @lru_cache(_TYPES_CACHED)
 def parse_type(text: str, takes_null: bool = False) -> ClickHouseType:
-    """`text` is in the form of `system.columns`. An array, a map or a tuple cannot be nullable, so an empty one stands for null."""
+    """`text` is in the form of `system.columns`."""
     found = _TYPE.fullmatch(text)
     name, arguments = (found[1], found[2] or "") if found else ("", "")
     if name in ("Nullable", "LowCardinality"):
@@ -73,10 +74,10 @@ def parse_type(text: str, takes_null: bool = False) -> ClickHouseType:
         limits = range(_RANGES_S[name].start, min(_RANGES_S[name].stop, (1 << 63) // 10**scale))
         return ClickHouseType(text, "timestamp" if "Time" in name else "date", takes_null, limits, scale=scale)
     if name == "Array":
-        return ClickHouseType(text, "array", True, item=parse_type(arguments))
+        return ClickHouseType(text, "array", item=parse_type(arguments))
     if name == "Map" and (value := _MAP_VALUE.fullmatch(arguments)):
-        return ClickHouseType(text, "map", True, item=parse_type(value[1]))
-    return ClickHouseType(text, "other", takes_null or name in ("Tuple", "Map", "Nested", "JSON", "Object", "Variant", "Dynamic"))
+        return ClickHouseType(text, "map", item=parse_type(value[1]))
+    return ClickHouseType(text, "other", takes_null or name in ("Variant", "Dynamic"))
 
 
 @final
@@ -101,7 +102,8 @@ class ColumnFitter:
     def _fitted(self, value: Any, column: ClickHouseType, schema: Schema | None, is_change: bool) -> Any:
         if value is None:
             if not column.takes_null:
-                self.changes.append("stores null as zero or as empty text; make it Nullable, or give it a DEFAULT")
+                remedy = "give it a DEFAULT" if column.item is not None else "make it Nullable, or give it a DEFAULT"
+                self.changes.append(f"stores null as zero or as an empty value; {remedy}")
             return None
         if column.item is not None and isinstance(value, list if column.kind == "array" else dict):
             item_schema = schema and schema.items
@@ -123,6 +125,8 @@ class ColumnFitter:
                 return self._time(value, column)
             case "float32" if isinstance(value, int | float | Decimal) and _FLOAT32_MAX <= math.fabs(value) < math.inf:
                 raise ValueError("it is out of range")
+            case "float32" | "float64" if is_rounded_by_double(value):
+                self.changes.append("rounds a long decimal; use a Decimal type")
         return value
 
     def _decimal(self, value: Any, column: ClickHouseType) -> Any:

@@ -32,8 +32,8 @@ class ClickHouseSettings(TlsSettings):
         name="exactlyOnce", default=None,
     )  # fmt: skip
     lossy_writes_enabled: bool = setting(
-        "Accept lost digits, a null that becomes zero, a field without a column, and a delete that the table cannot apply. The status "
-        "then warns. Otherwise such a record fails.",
+        "Accept lost digits, a null that becomes zero or empty, a field without a column, and a delete that the table cannot apply. "
+        "The status then warns. Otherwise such a record fails.",
         default=False,
     )
     zkDatabase: str = setting(

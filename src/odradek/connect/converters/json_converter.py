@@ -10,7 +10,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar, Final, NamedTuple, final
 
-from odradek.base import long_numbers
 from odradek.base.cache_eviction import make_room
 from odradek.connect.converters.json_payload import Change, PayloadRules, reader_of, writer_of
 from odradek.connect.converters.json_schema_text import schema_as_json, schema_in, with_defaults
@@ -21,7 +20,6 @@ from odradek.connect.data.nulls import REPLACE_NULL_DOC
 from odradek.connect.data.schema import OPTIONAL_STRING, Schema
 from odradek.connect.plugin.settings import setting
 from odradek.records.record import Header
-from odradek.serde.losses import report_loss
 
 _PAYLOAD: Final = b'"payload":'
 _PARTS: Final = frozenset({"schema", "payload"})
@@ -140,7 +138,6 @@ class JsonConverter:
         self._fixed = self._envelopes.known(parsed_json(text.encode())) if text else None
         self._written: dict[Schema, _Writer] = {}
         self._last: _Writer | None = None
-        self._topics_with_rounding: set[str] = set()
 
     def read(self, topic: str, data: bytes | None, headers: Sequence[Header]) -> tuple[Any, Schema | None]:
         """See `Converter.read`."""
@@ -149,29 +146,13 @@ class JsonConverter:
         if self._fixed is not None:
             return self._fixed.read(parsed_json(data, has_decimals=self._fixed.has_decimals)), self._fixed.schema
         if not self._settings.schemas_enable:
-            if topic in self._topics_with_rounding or not long_numbers.may_have_long_numbers(data):
-                return parsed_json(data), None
-            return self._rounded(topic, parsed_json(data, keeps_digits=True)), None
+            return parsed_json(data, keeps_digits=True), None
         if (found := self._envelopes.read_by_beginning(data)) is None:
             content = parsed_json(data, keeps_digits=True)
             if not isinstance(content, dict) or content.keys() != _PARTS:
                 raise DataError(NOT_ENVELOPED)
             found = self._envelopes.read(data, content)
-        return found if found[1] is not None else (self._rounded(topic, found[0]), None)
-
-    def _rounded(self, topic: str, value: Any) -> Any:
-        """As in Kafka, a fraction without a schema is a double. The first one in a topic that loses digits is logged."""
-
-        def rounded(number: float) -> float:
-            self._topics_with_rounding.add(topic)
-            remedy = "use the default converter, a Decimal schema, or strings"
-            report_loss(f"a long decimal in {topic}", f"JsonConverter rounds it to a double; {remedy}")
-            return float(number)
-
-        try:
-            return long_numbers.replaced(value, rounded)
-        except RecursionError as error:
-            raise DataError("the JSON is nested too deeply") from error
+        return found
 
     def write(self, topic: str, value: Any, schema: Schema | None, headers: list[Header]) -> bytes | None:
         """See `Converter.write`."""

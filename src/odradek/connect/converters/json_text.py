@@ -19,7 +19,6 @@ import msgspec
 
 from odradek.base import long_numbers
 from odradek.connect.data.errors import DataError
-from odradek.serde.losses import report_loss
 from odradek.values.text import base64_text, iso_text, plain
 
 # Marks decimals that a float cannot hold. The marker is random in each process, so user data cannot contain it.
@@ -42,14 +41,20 @@ def with_marked_digits(value: object) -> object:
     return long_numbers.replaced(value, lambda number: f"{_MARK}{number}")
 
 
-def rounded(value: Any, where: str) -> Any:
-    """The value with a double for each LongNumber in it. That is logged once for each `where`."""
+def reject_long_decimals(value: object) -> None:
+    """For a format that stores a LongNumber as a double. Raises DataError if that would lose digits."""
 
-    def as_double(number: float) -> float:
-        report_loss(f"a long decimal in {where}", "it is rounded to a double; use a decimal type or strings")
-        return float(number)
+    def check(number: float) -> None:
+        if long_numbers.is_rounded_by_double(number):
+            raise DataError(
+                "a long decimal without a Decimal schema would be rounded to a double. "
+                "Write plain JSON, or use the Cast transformation: to string keeps the digits, and to float64 accepts the rounding"
+            )
 
-    return long_numbers.replaced(value, as_double)
+    try:
+        long_numbers.replaced(value, check)
+    except RecursionError as error:
+        raise DataError("the value is nested too deeply") from error
 
 
 def with_decimals(text: str) -> str:

@@ -15,6 +15,7 @@ from decimal import Decimal
 from typing import Any, Final, NamedTuple, final
 
 from odradek.connect.converters.compatibility_waiver import AbandonedWaivers, waived_compatibility
+from odradek.connect.converters.json_text import reject_long_decimals
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import DATE_NAME, DECIMAL_NAME, TIME_NAME, as_base, as_logical, scale_of
 from odradek.connect.data.schema import Field, Schema, replace_schema
@@ -73,6 +74,7 @@ class RegisteredTypes:
                     "register a schema with the table's types, or remove the use.latest and use.schema settings"
                 )
             return serialize(value, schema) if found is None else serialize(found.change(value), found.schema)
+        reject_long_decimals(value)
         if self.follows_migrations and topic not in self._checked_topics:
             self._waivers.end(self._choice.subject(topic, self._is_key, schema.name))
             self._checked_topics.add(topic)

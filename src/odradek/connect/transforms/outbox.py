@@ -10,7 +10,8 @@ from datetime import datetime
 from typing import Any, ClassVar, Final, NamedTuple, final
 
 from odradek.base.errors import SettingError
-from odradek.connect.converters.json_text import parsed_json, rounded
+from odradek.base.long_numbers import LongNumber
+from odradek.connect.converters.json_text import parsed_json
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import milliseconds_of
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
@@ -119,7 +120,6 @@ class EventRouter:
             # As in Debezium, a payload that is not a JSON object, or has an array of mixed types, stays a string.
             with suppress(DataError, RecursionError):
                 if isinstance(parsed := parsed_json(payload.value.encode(), keeps_digits=True), dict):
-                    parsed = rounded(parsed, "an expanded outbox payload")
                     parsed = _without_nulls(parsed) if settings.table_json_payload_null_behavior.lower() == "ignore" else parsed
                     inferred = payload.schema and _json_schema(settings.table_field_event_payload, [parsed])
                     payload = Part(parsed if inferred is None else _with_all_fields(parsed, inferred), inferred)
@@ -174,7 +174,7 @@ def _json_schema(name: str, values: Sequence[Any]) -> Schema:
         if bits >= 64:
             raise DataError(f"{name} has an integer that does not fit 64 bits")
         return (INT32 if bits < 32 else INT64).as_optional()
-    for allowed, schema in (({str}, STRING), ({bool}, BOOLEAN), ({int, float}, FLOAT64)):
+    for allowed, schema in (({str}, STRING), ({bool}, BOOLEAN), ({int, float, LongNumber}, FLOAT64)):
         if kinds <= allowed:
             return schema.as_optional()
     raise DataError(f"{name} has values of several types")

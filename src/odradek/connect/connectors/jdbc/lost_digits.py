@@ -9,7 +9,7 @@ from datetime import datetime, time
 from decimal import Decimal, InvalidOperation
 from typing import TYPE_CHECKING, Any, Final
 
-from odradek.base.long_numbers import may_have_long_numbers
+from odradek.base.long_numbers import is_rounded_by_double, may_have_long_numbers
 from odradek.connect.databases.library import mysql, sqlalchemy
 from odradek.connect.databases.postgres.column_types import ColumnType
 
@@ -42,6 +42,12 @@ def check_value(value: Any, column_type: Any) -> None:
         _check_scale(value, column_type.scale or 0)
     elif isinstance(value, datetime | time) and isinstance(column_type, mysql.DATETIME | mysql.TIMESTAMP | mysql.TIME):
         _check_fraction(f"{value.microsecond:06d}", column_type.fsp or 0)
+
+
+def check_float(value: Any) -> None:
+    """For a floating-point column. Raises ValueError."""
+    if is_rounded_by_double(value):
+        raise ValueError(f"it would be rounded to a double. {_REMEDY}")
 
 
 def check_mysql_json(text: str) -> None:

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
 from odradek.base.long_numbers import LongNumber
 from odradek.changes.event_values import decode_bits
 from odradek.connect.connectors.jdbc.column_schemas import UNCONSTRAINED_SCALE
-from odradek.connect.connectors.jdbc.lost_digits import check_postgres_value
+from odradek.connect.connectors.jdbc.lost_digits import check_float, check_postgres_value
 from odradek.connect.connectors.jdbc.postgres_statements import (
     NewRows,
     delete_statement,
@@ -23,7 +23,7 @@ from odradek.connect.connectors.jdbc.postgres_statements import (
     upsert_statement,
 )
 from odradek.connect.connectors.jdbc.values import ColumnValues, as_json, is_day_count, schemaless_decimal, without_debezium_struct
-from odradek.connect.converters.json_text import json_text, parsed_json, rounded, with_quoted_floats
+from odradek.connect.converters.json_text import json_text, parsed_json, with_quoted_floats
 from odradek.connect.data import debezium_types as debezium
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import INFINITE_TIMESTAMPS
@@ -114,6 +114,8 @@ class PostgresWriter:
         if value is None:
             return None
         value = without_debezium_struct(value, schema)
+        if kind.name in ("float4", "float8") and not self._values.is_lossy:
+            check_float(schemaless_decimal(value) if isinstance(value, dict) else value)
         match kind.name, value:
             case "array", list() if kind.element is not None:
                 # A nested list is a further dimension, unless the elements are JSON.
@@ -161,7 +163,7 @@ class PostgresWriter:
             case _, Decimal():
                 return _decimal_text(value)
             case "float4" | "float8", LongNumber():
-                return with_quoted_floats(rounded(value, "a floating-point column"))
+                return with_quoted_floats(float(value))
             case _, LongNumber():
                 return str(value)
             case _, float():

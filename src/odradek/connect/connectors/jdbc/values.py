@@ -19,8 +19,8 @@ from odradek.changes.column_types import exact_decimal
 from odradek.changes.event_values import decode_bits
 from odradek.changes.row_objects import to_date, to_datetime
 from odradek.changes.row_text import DAY_US
-from odradek.connect.connectors.jdbc.lost_digits import check_mysql_json, check_value
-from odradek.connect.converters.json_text import json_text, rounded
+from odradek.connect.connectors.jdbc.lost_digits import check_float, check_mysql_json, check_value
+from odradek.connect.converters.json_text import json_text
 from odradek.connect.data import debezium_types as debezium
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import INFINITE_DAY_COUNTS, timestamp_of
@@ -149,13 +149,15 @@ class ColumnValues:
         if wanted is time and not isinstance(value, time | datetime):
             return parse_time_of_day(value)
         if wanted in (Decimal, float) and isinstance(value, dict):
-            return schemaless_decimal(value)
+            value = schemaless_decimal(value)
+        if wanted is float and not self.is_lossy:
+            check_float(value)
         if wanted is Decimal and not isinstance(value, Decimal):
             return Decimal(str(value))
         if wanted is str and isinstance(value, dict | list | Decimal):
             return f"{value:f}" if isinstance(value, Decimal) else json_text(value)
         if wanted in (str, float) and isinstance(value, LongNumber):
-            return str(value) if wanted is str else rounded(value, "a floating-point column")
+            return str(value) if wanted is str else float(value)
         if wanted is bytes and isinstance(value, str):
             return value.encode()
         return value

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from odradek.base.errors import SettingError
 from odradek.base.install_hint import install_command
 from odradek.connect.converters.avro_schemas import avro_of, change_for_writing
-from odradek.connect.converters.json_text import json_bytes, with_quoted_floats
+from odradek.connect.converters.json_text import json_bytes, reject_long_decimals, with_quoted_floats
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import struct_of
@@ -63,6 +63,11 @@ def _as_bytes(record: ConnectRecord) -> ConnectRecord:
 def _with_schema(record: ConnectRecord) -> ConnectRecord:
     if record.value_schema is None:
         raise DataError("an Avro file needs records with a schema; JsonFormat and ParquetFormat need none")
+    return _without_long_decimals(record)
+
+
+def _without_long_decimals(record: ConnectRecord) -> ConnectRecord:
+    reject_long_decimals(record.value)
     return record
 
 
@@ -107,7 +112,7 @@ _FORMATS: Final[Mapping[str, ObjectFormat]] = {
     "json": ObjectFormat(".json", _lines, _as_json),
     "bytearray": ObjectFormat(".bin", _lines, _as_bytes),
     "avro": ObjectFormat(".avro", _avro, _with_schema),
-    "parquet": ObjectFormat(".parquet", _parquet),
+    "parquet": ObjectFormat(".parquet", _parquet, _without_long_decimals),
 }
 
 
