@@ -181,8 +181,9 @@ def test_avro_events_keep_their_keys_when_the_schemas_change(tmp_path):
             writer.commit(*(change("int", {}, key, "r", text=f"text {key}") for key in range(3)))
             writer.commit(change("long", added, 0, "d"), change("long", added, 1, "u", text=UNCHANGED, price=Decimal("1.50")))
             assert writer.values() == [{"id": 1, "text": "text 1", "price": price}, {"id": 2, "text": "text 2", "price": None}]
+        avro_key, _ = change("long", added, 1, "d")
     with pytest.raises(OdradekError, match="created with a registry"):
-        Writer(tmp_path / Form.AUTO).commit((1, None))
+        Writer(tmp_path / Form.AUTO).commit((avro_key, None))
 
 
 def test_latest_change_wins_in_whatever_order_the_partitions_are_read(tmp_path):

@@ -7,12 +7,16 @@ from unittest.mock import AsyncMock
 from odradek.base.identifiers import TopicPartition
 from odradek.client import ClientError
 from odradek.mirror import failover
+from odradek.mirror.core.clusters import MirroredCluster
 from odradek.mirror.core.copied_offsets import CopiedOffsets, Run
+from odradek.mirror.core.flow import Flow, expressions
 from odradek.mirror.core.group_places import GroupPlace, places_in_copy, translation_warnings
+from odradek.mirror.core.topic_names import Choice, Naming
 from odradek.testing import Kafka
 from tests.mirror.mirrored import flow
 
-FLOW = SimpleNamespace(copies=lambda topic: topic == "orders", naming=SimpleNamespace(in_target=lambda topic: f"east.{topic}"))
+EAST, WEST = MirroredCluster("east", {}), MirroredCluster("west", {})
+FLOW = Flow(source=EAST, target=WEST, naming=Naming("east", "west"), topics=Choice(expressions("orders")))
 
 
 def test_every_translation_that_thinning_has_changed_is_flagged():

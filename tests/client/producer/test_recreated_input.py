@@ -3,6 +3,7 @@
 import pytest
 
 from odradek.client import BrokerError, NewTopic, Producer
+from odradek.protocol.messages.txn_offset_commit import TxnOffsetCommitRequest
 from odradek.testing import Kafka
 from tests.client.consumer.groups import BOTH_PROTOCOLS, Group, run
 
@@ -73,3 +74,24 @@ def test_offsets_that_the_coordinator_has_accepted_end_with_their_topic(broker):
 
     run(scenario())
     assert run(group.committed()) is None
+
+
+def test_broker_without_topic_ids_gets_the_names(broker, monkeypatch):
+    monkeypatch.setattr(TxnOffsetCommitRequest, "VERSION_MAX", 5)
+    versions, encode = [], TxnOffsetCommitRequest.encode
+
+    def note_version(request, out, version):
+        versions.append(version)
+        encode(request, out, version)
+
+    monkeypatch.setattr(TxnOffsetCommitRequest, "encode", note_version)
+    group = Group(broker, 10)
+
+    async def scenario():
+        async with group.consumer(SETTINGS) as consumer, producer_of(group) as producer:
+            await consumer.assign([group.first])
+            async with producer.transaction_from(consumer):
+                pass
+
+    run(scenario())
+    assert (run(group.committed()), set(versions)) == (10, {5})
