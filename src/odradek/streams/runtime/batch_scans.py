@@ -30,17 +30,29 @@ def keys_fit(records: list[ConsumerRecord], suffix_bytes: int, partitioner: KeyP
     return True
 
 
+def _size_of(record: Any) -> int:
+    key: Any = record[2]
+    value: Any = record[3]
+    key_bytes = 0 if key is None else len(key)
+    return key_bytes if value is None else key_bytes + len(value)
+
+
 def size_bytes_of(output: list[Any]) -> int:
     """The size of the keys and values of output records."""
     size_bytes = 0
     for record in output:
-        key: Any = record[2]
-        value: Any = record[3]
-        if key is not None:
-            size_bytes += len(key)
-        if value is not None:
-            size_bytes += len(value)
+        size_bytes += _size_of(record)
     return size_bytes
+
+
+def end_within(output: list[Any], start: int, end_max: int, bytes_max: int) -> int:
+    """Return the end of the output records from `start` on that fit into `bytes_max`. The first one always fits."""
+    size_bytes = 0
+    for index in range(start, end_max):
+        size_bytes += _size_of(output[index])
+        if size_bytes > bytes_max and index > start:
+            return index
+    return end_max
 
 
 def with_largest_value(output: list[Any], largest: Any) -> Any:

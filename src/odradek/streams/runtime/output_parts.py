@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from odradek.streams.records import OutputRecord
-from odradek.streams.runtime.batch_scans import size_bytes_of
+from odradek.streams.runtime.batch_scans import end_within, size_bytes_of
 
 PART_RECORDS: Final = 2_048
 PART_BYTES: Final = 128 << 10
@@ -16,14 +16,9 @@ def output_parts(output: list[OutputRecord]) -> Iterator[tuple[list[OutputRecord
     """Yield each part, and whether it has reached a limit. Empty output is one empty part."""
     start = 0
     while True:
-        part = output[start : start + PART_RECORDS]
-        is_full = len(part) == PART_RECORDS
-        while size_bytes_of(part) > PART_BYTES:
-            is_full = True
-            if len(part) == 1:
-                break
-            part = part[: len(part) // 2]
-        yield part, is_full
-        start += len(part)
+        end = end_within(output, start, min(start + PART_RECORDS, len(output)), PART_BYTES)
+        part = output[start:end]
+        yield part, end < len(output) or len(part) == PART_RECORDS or size_bytes_of(part) > PART_BYTES
+        start = end
         if start == len(output):
             return
