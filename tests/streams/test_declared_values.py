@@ -14,6 +14,7 @@ import pydantic
 import pytest
 
 from odradek.streams import Streams
+from odradek.streams.errors import StreamsError
 from odradek.streams.serdes import SerdeUse
 from odradek.streams.serdes.inference import serde_for
 from tests.streams.test_state_integrity import store_and_read
@@ -84,9 +85,19 @@ def test_time_zone_of_another_library_is_kept(library, instant):
             assert (stored.isoformat(), stored.tzinfo) == (value.isoformat(), value.tzinfo)
 
 
-def test_time_zone_that_cannot_be_stored_is_reported_once(caplog):
-    at = FRIDAY.replace(tzinfo=dateutil.tz.tzstr("CET-1CEST"))
-    assert store_and_read(datetime, at) == at
-    assert caplog.text.count("use zoneinfo.ZoneInfo") == 1
-    assert store_and_read(None, [at]) == [at]
-    assert caplog.text.count("use zoneinfo.ZoneInfo") == 1
+class Basket(list):
+    pass
+
+
+@pytest.mark.parametrize(
+    ("kind", "value", "remedy"),
+    [
+        (datetime, FRIDAY.replace(tzinfo=dateutil.tz.tzstr("CET-1CEST")), "use zoneinfo.ZoneInfo"),
+        (None, [FRIDAY.replace(tzinfo=dateutil.tz.tzstr("CET-1CEST"))], "use zoneinfo.ZoneInfo"),
+        (None, {"items": Basket([1])}, "pass a Serde"),
+        (dict[str, list], {"items": Basket([1])}, "pass a Serde"),
+    ],
+)
+def test_value_that_would_come_back_changed_is_an_error(kind, value, remedy):
+    with pytest.raises(StreamsError, match=remedy):
+        store_and_read(kind, value)

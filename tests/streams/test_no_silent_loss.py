@@ -5,6 +5,7 @@ import itertools
 import pytest
 
 from odradek.streams import Materialized, Serde, Streams, StreamsError, serdes, tumbling, until_time_limit
+from odradek.streams.errors import SerializationError
 
 REPEATED = [("via", b"leeds"), ("via", None), ("via", b"york")]
 
@@ -63,14 +64,13 @@ def test_foreign_key_join_warns_of_a_left_value_that_changes_with_each_read(capl
     assert "does not always serialize to the same bytes" in caplog.text
 
 
-def test_number_that_json_turns_into_null_is_reported(caplog):
+def test_number_that_json_would_turn_into_null_is_an_error():
     app = Streams("app")
     app.stream("in", value=float).map_values(lambda number: {"note": None, "squares": [number * number]}).to("out")
     with app.test() as test:
         test.send("in", 2.0)
-        assert not caplog.messages
-        test.send("in", 1e200)
-    assert "inf and nan" in caplog.text
+        with pytest.raises(SerializationError, match="inf and nan"):
+            test.send("in", 1e200)
 
 
 @pytest.mark.parametrize("rule", ["java", "watermarks"])

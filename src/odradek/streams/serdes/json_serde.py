@@ -80,14 +80,14 @@ class JsonSerde(Serde[T]):
         if use.is_key:
             return checked_encoder(encode, self._decode)
         if self._kind in _UNTYPED:
-            return untyped_encoder(encode, self._decode, self._kind, use.topic)
-        return flat_struct_encoder(encode, exact_encoder(encode, self._decode, use.topic), self._kind)
+            return untyped_encoder(encode, self._decode, self._kind)
+        return flat_struct_encoder(encode, exact_encoder(encode, self._decode), self._kind)
 
     def _output_encoder(self, use: SerdeUse) -> Callable[[T], bytes]:
         encode = self._encode_key if use.is_key else with_durations_in_days(self._encode_value)
         if use.context is None:
             return encode
-        encode = output_encoder(encode, use.topic, use.context.warnings)
+        encode = output_encoder(encode, self._decode)
         if use.is_key:
             return encode
         kind = self.declared_type

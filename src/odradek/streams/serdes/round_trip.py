@@ -16,7 +16,6 @@ from typing import Any, Final
 
 import msgspec
 
-from odradek.streams.context import logger
 from odradek.streams.serdes.record_classes import is_pydantic_model, is_record_class
 from odradek.streams.serdes.tagged import MARKER, decode_tagged, encode_tagged, has_variable_offset, is_numpy_scalar, is_plain
 
@@ -36,7 +35,7 @@ def checked_encoder(encode: Callable[[Any], bytes], decode: Callable[[bytes], An
     return encode_and_check
 
 
-def exact_encoder(encode: Callable[[Any], bytes], decode: Callable[[bytes], Any], topic: str) -> Callable[[Any], bytes]:
+def exact_encoder(encode: Callable[[Any], bytes], decode: Callable[[bytes], Any]) -> Callable[[Any], bytes]:
     """Like `checked_encoder`, but use the tagged format for a value that would come back changed, such as an instance of a subclass."""
 
     def encode_exactly(value: Any) -> bytes:
@@ -44,13 +43,9 @@ def exact_encoder(encode: Callable[[Any], bytes], decode: Callable[[bytes], Any]
         copy = _read_back(data, decode)
         if _is_equal(value, copy) and _behaves_alike(value, copy):
             return data
-        try:
-            tagged = encode_tagged(value)
-            # Some classes do not compare by value.
-            return data if tagged == encode_tagged(copy) else tagged
-        except TypeError as error:
-            _warn_once(topic, str(error))
-            return data
+        tagged = encode_tagged(value)
+        # Some classes do not compare by value.
+        return data if tagged == encode_tagged(copy) else tagged
 
     return encode_exactly
 
@@ -77,9 +72,9 @@ def flat_struct_encoder(encode: Callable[[Any], bytes], exact: Callable[[Any], b
     return encode_flat
 
 
-def untyped_encoder(encode: Callable[[Any], bytes], decode: Callable[[bytes], Any], container: type, topic: str) -> Callable[[Any], bytes]:
+def untyped_encoder(encode: Callable[[Any], bytes], decode: Callable[[bytes], Any], container: type) -> Callable[[Any], bytes]:
     """For a container without declared contents: JSON if that is read back exactly, and otherwise the tagged format."""
-    declared, is_array = exact_encoder(encode, decode, topic), container in (tuple, set, frozenset)
+    declared, is_array = exact_encoder(encode, decode), container in (tuple, set, frozenset)
 
     def encode_untyped(value: Any) -> bytes:
         if (type(value) is container or container is object) and is_plain(list(value) if is_array else value):
@@ -95,18 +90,24 @@ def untyped_encoder(encode: Callable[[Any], bytes], decode: Callable[[bytes], An
     return encode_untyped
 
 
-def output_encoder(encode: Callable[[Any], bytes], topic: str, warnings: list[str]) -> Callable[[Any], bytes]:
-    """For an output topic, whose readers need plain JSON: add to a task's warnings if a number becomes null."""
-    warning = f"topic {topic}: JSON cannot represent inf and nan, so a result has null instead"
+def output_encoder(encode: Callable[[Any], bytes], decode: Callable[[bytes], Any]) -> Callable[[Any], bytes]:
+    """For an output topic, whose readers need plain JSON: reject a value with a number that would become null."""
 
     def encode_output(value: Any) -> bytes:
         data = encode(value)
-        if data.find(b"null") >= 0 and warning not in warnings and _has_infinite_or_nan(value):
-            warnings.append(warning)
-            logger.warning("JSON cannot represent inf and nan, so a result has null instead", extra={"topic": topic})
+        if data.find(b"null") >= 0 and _has_infinite_or_nan(value) and not _keeps_infinite_or_nan(data, decode):
+            raise ValueError("JSON cannot represent inf and nan; replace them with None before to(), or use Avro or Protobuf")
         return data
 
     return encode_output
+
+
+def _keeps_infinite_or_nan(data: bytes, decode: Callable[[bytes], Any]) -> bool:
+    """A pydantic model can write these numbers as strings."""
+    try:
+        return _has_infinite_or_nan(decode(data))
+    except ValueError, msgspec.DecodeError:
+        return False
 
 
 def _has_infinite_or_nan(value: Any) -> bool:
@@ -134,11 +135,6 @@ def or_tagged(decode: Callable[[bytes], Any]) -> Callable[[bytes], Any]:
         return decode_tagged(data)
 
     return decode_either
-
-
-@lru_cache(maxsize=1_024)
-def _warn_once(topic: str, reason: str) -> None:
-    logger.warning("a value is stored as plain JSON and will come back changed, in %s: %s", topic, reason)
 
 
 def _read_back(data: bytes, decode: Callable[[bytes], Any]) -> Any:

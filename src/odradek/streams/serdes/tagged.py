@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable
 from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from decimal import Context, Decimal
 from fractions import Fraction
-from functools import lru_cache, partial
+from functools import partial
 from importlib import import_module
 from typing import Any, Final
 from uuid import UUID
@@ -22,7 +22,6 @@ from uuid import UUID
 import msgspec
 
 from odradek.client.formats.json_format import is_numpy_scalar as is_numpy_scalar
-from odradek.streams.context import logger
 from odradek.streams.serdes.named_zones import ZONEINFO, name_and_library, zone_of
 from odradek.streams.serdes.record_classes import class_name, rebuild, state_of
 
@@ -102,14 +101,11 @@ def _tagged_time(value: datetime | time) -> list[Any]:
     zone = value.tzinfo
     name, library = name_and_library(zone)
     if name is None and has_variable_offset(zone):
-        _warn_of_lost_zone(f"{type(zone).__module__}.{type(zone).__name__}")
+        raise TypeError(
+            f"a time zone of the class {type(zone).__name__} has no name to store; use zoneinfo.ZoneInfo(name), or convert to UTC"
+        )
     tree = [type(value).__name__, value.isoformat(), name, value.fold]
     return tree if name is None or library == ZONEINFO else [*tree, library]
-
-
-@lru_cache(maxsize=1_024)
-def _warn_of_lost_zone(kind: str) -> None:
-    logger.warning("a time zone is stored as a fixed offset: %s loses daylight saving time; use zoneinfo.ZoneInfo(name)", kind)
 
 
 def _normalized(key: Any) -> Any:
@@ -140,7 +136,6 @@ def _tagged_container(value: Any, is_key: bool, each: Callable[[Iterable[Any]], 
 def _constant_default(factory: Callable[[], Any], each: Callable[[Iterable[Any]], list[Any]]) -> list[Any]:
     first, second = each([factory(), factory()])
     if first != second:
-        # After a TypeError, the caller would store the value as plain JSON.
         raise ValueError(
             f"a defaultdict cannot be stored because its factory {getattr(factory, '__name__', factory)} returns a different value "
             "each time; use a dict with setdefault()"
