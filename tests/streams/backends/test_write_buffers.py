@@ -109,6 +109,16 @@ def test_a_scan_of_one_part_leaves_the_others_buffered(database):
         assert scanned.scan(b"a", b"b", 9) == [(b"a", value)]
 
 
+def test_only_a_scan_after_the_first_commit_stops_the_buffering(database):
+    store = database.backend("store")
+    for key, is_buffered in ((b"start", True), (b"later", False)):
+        store.put(b"other", key)
+        store.scan(b"", None, 1)
+        database.commit(b"")
+        store.put(key, b"value")
+        assert (key not in table_of(database)) == is_buffered
+
+
 def test_a_store_with_an_index_writes_directly(database):
     indexed = IndexingBackend(database.backend("store"), lambda index: lambda key, value: value)
     while indexed.build(["by value"]):

@@ -108,17 +108,23 @@ class WriteBuffer(Backend):
         return self._sorted_table().scan_each(ranges, limit)
 
     def _sorted_table(self) -> Backend:
-        """A scan of an empty buffer, as at the start of a task, is no reason to stop buffering."""
+        """A scan of an empty buffer is no reason to stop buffering."""
         if self._entries or self._owner.commit_count < self._direct_until:
             self.expect_scans()
+        return self._whole_table()
+
+    def expect_scans(self) -> None:
+        """The scans before the first commit are those of a starting task, which do not repeat."""
+        commit_count = self._owner.commit_count
+        self._direct_until = commit_count + (DIRECT_COMMITS if commit_count else 1)
+
+    def _whole_table(self) -> Backend:
+        """Return the table, once it has every write."""
+        if self._entries:
+            self._evict(len(self._entries))
         if self.overlapping:
             self._empty_overlapping()
         return self._table
-
-    def expect_scans(self) -> None:
-        self._direct_until = self._owner.commit_count + DIRECT_COMMITS
-        if self._entries:
-            self._evict(len(self._entries))
 
     # Writing
 
@@ -135,16 +141,16 @@ class WriteBuffer(Backend):
             self._add(added)
 
     def delete_range(self, start: bytes, end: bytes) -> None:
-        self._sorted_table().delete_range(start, end)
+        self._whole_table().delete_range(start, end)
 
     def _writes_directly(self) -> bool:
         """A load is sorted as a whole."""
+        if self._owner.commit_count < self._direct_until or self._owner.load_bytes:
+            self._whole_table()
+            return True
         if self.overlapping:
             self._empty_overlapping()
-        is_direct = self._owner.commit_count < self._direct_until or self._owner.load_bytes > 0
-        if is_direct and self._entries:
-            self._evict(len(self._entries))
-        return is_direct
+        return False
 
     def _empty_overlapping(self) -> None:
         for other in self.overlapping:
