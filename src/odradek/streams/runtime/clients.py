@@ -53,6 +53,8 @@ class Environment:
     offset_values: dict[str, int] = field(default_factory=dict, compare=False)
     # Called before a task starts, with the id of each input's topic and with the values that the task commits with its offsets.
     on_task_start: Callable[[Mapping[TopicPartition, str], dict[str, int]], None] = field(default=lambda topic_ids, values: None)
+    # Called before the stores show a commit, with the values of the previous commit by input partition. Only the worker's process calls it.
+    before_local_commit: Callable[[Mapping[TopicPartition, dict[str, int]]], None] | None = None
     # Where to start in partitions without a committed offset. The application accounts for the earlier records.
     start_offsets: Mapping[TopicPartition, int] = field(default_factory=dict, compare=False)
     # Whether the application reports its results as wrong after an input was recreated, or retention has overtaken a running

@@ -315,6 +315,7 @@ class Worker:
             history=history,
             partition_counts=self._factory.partition_counts,
             counters=self.counters,
+            before_local_commit=environment.before_local_commit,
         )
 
     async def _stop_restoring(self) -> None:

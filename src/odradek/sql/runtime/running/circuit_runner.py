@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable
 from typing import Final, final
 
@@ -195,7 +196,7 @@ class CircuitRunner(Runner):
             return f"its tables wait for {self.circuit.follower.obstacle()}"
         return self.member.obstacle()
 
-    async def faults(self) -> list[Finding]:
+    async def faults(self, since_s: float = math.inf) -> list[Finding]:
         counts = self.view.counts
         found = self._stop_faults(has_failed=self.member.failure is not None) + (faults_of(counts) if counts else [])
         found += [finding for finding in self.member.table_findings if finding.sqlstate is not None]

@@ -15,7 +15,7 @@ from odradek.client import ClientError
 from odradek.net.loopback import is_loopback
 from odradek.sql.runtime.running.peer_keys import PeerKeys
 from odradek.streams.assignment.task_id import HostInfo, parse_host
-from odradek.streams.query.model import Query, StoreUnavailable
+from odradek.streams.query.model import Page, Query, StoreUnavailable
 from odradek.web.application import Reply
 from odradek.web.exchange import exchanged
 
@@ -31,6 +31,13 @@ class TableRead(msgspec.Struct, frozen=True):
     application_id: str
     query: Query
     partitions: frozenset[int]
+
+
+@dataclass(frozen=True, slots=True)
+class TablePage(Page):
+    """The response of `/internal/read`. `faults` has the topic, partition and offset metadata of each task with a fault."""
+
+    faults: tuple[tuple[str, int, dict[str, int]], ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

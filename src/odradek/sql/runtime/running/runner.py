@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import re
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
@@ -41,6 +42,7 @@ from odradek.sql.runtime.databases.view_fences import ViewFences
 from odradek.sql.runtime.ddl.view_query import ViewQueryPlan
 from odradek.sql.runtime.running.idle_partitions import IdlePartitions
 from odradek.sql.runtime.running.repartitioning import carry_over_progress, find_realignments
+from odradek.sql.runtime.running.row_faults import RowFaults, TaskValues
 from odradek.sql.runtime.running.runner_base import Runner
 from odradek.sql.runtime.running.unread_inputs import UnreadInputs
 from odradek.sql.runtime.running.view_limits import look_up_limits
@@ -204,6 +206,8 @@ class QueryRunner(Runner):
         # What the current run adds to its offsets, and the names of the values that all tasks have committed.
         self._offset_values: dict[str, int] = {}
         self._committed_marks: set[str] = set()
+        self._committed: Mapping[TopicPartition, Mapping[str, int]] = {}
+        self._row_faults = RowFaults(deployment)
         self._unread = UnreadInputs(services, deployment, skips) if self.view is None else None
         self.time_account = None if self.view is None else TimeAccount(services.view_time)
         self._state_path: Path | None = None
@@ -368,6 +372,7 @@ class QueryRunner(Runner):
 
     def _note_committed(self, committed: Mapping[TopicPartition, Mapping[str, int]], table_topics: list[str]) -> None:
         """The committed offsets also cover the tasks of other servers, and earlier runs."""
+        self._committed = committed
         if self._unread is not None:
             self._unread.note_committed(committed)
             self._services.processing_log.note_committed(self.deployment.query.id, committed.values())
@@ -385,12 +390,27 @@ class QueryRunner(Runner):
         found = state_faults(self.deployment.query.plan.topics, self._committed_marks.union(self._offset_values.copy()))
         return [*found, _AWAITS_REPAIR] if self._awaits_repair else found
 
-    async def faults(self) -> list[Finding]:
-        """What is known to make the query's result wrong or incomplete. Call `update_warnings` first."""
+    async def faults_for_peer(self, since_s: float) -> TaskValues:
+        """The values of the local tasks that have had a fault since that time, for another server that has read their rows."""
+        workers = [] if self.running is None else self.running.instance.loop_workers(include_computing=True)
+        of_workers = [worker.offset_values() for worker in workers] or await self.call_unless_busy(Worker.offset_values)
+        local = {partition: values for of_worker in of_workers for partition, values in of_worker.items()}
+        earlier = {partition: values for partition, values in self._row_faults.since(since_s).items() if partition in local}
+        return earlier | dict(self._row_faults.select(local))
+
+    def note_peer_faults(self, tasks: TaskValues) -> None:
+        """Take what `faults_for_peer` has returned on the server whose rows a read has just received."""
+        if self.view is None:
+            self._note_committed({**self._committed, **tasks}, [])
+        else:
+            self._row_faults.note(tasks)
+
+    async def faults(self, since_s: float = math.inf) -> list[Finding]:
         found, missed = self._stop_faults(has_failed=self.has_failed), self._missed
         if self.view is not None:
             of_workers = await self.call_unless_busy(Worker.offset_values)
-            faults, counts = await self.view.faults({partition: values for local in of_workers for partition, values in local.items()})
+            local = {partition: values for of_worker in of_workers for partition, values in of_worker.items()}
+            faults, counts = await self.view.faults(local, self._row_faults.since(since_s))
             found += faults + [Finding(text, INCOMPLETE) for text in self._retyped_inputs()]
             missed = stored_warnings(self.deployment.query.plan.topics, counts)
         found += [Finding(text, INCOMPLETE) for text in self._state_faults()]
@@ -445,6 +465,7 @@ class QueryRunner(Runner):
                 cohorts=services.view_cohorts,
                 owner=deployment.record.owner,
                 reports_lost_input=True,
+                before_local_commit=self._row_faults.note,
                 time_account=self.time_account,
                 placement=lambda: view_placement(services.state, self.deployment.query.sink),
             )

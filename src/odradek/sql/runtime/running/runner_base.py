@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import time
 from abc import ABC, abstractmethod
 from collections import deque
@@ -133,8 +134,11 @@ class Runner(ABC):
     async def update_warnings(self) -> None: ...
 
     @abstractmethod
-    async def faults(self) -> list[Finding]:
-        """What is known to make the query's result wrong or incomplete. Call `update_warnings` first."""
+    async def faults(self, since_s: float = math.inf) -> list[Finding]:
+        """What is known to make the query's result wrong or incomplete. Call `update_warnings` first.
+
+        A read of a view's stores passes its start on the loop's clock, and also gets the faults that have ended since then.
+        """
 
     @abstractmethod
     def usage(self) -> ViewUsage:

@@ -38,6 +38,7 @@ from odradek.sql.language.catalog.skips import Skips, SkipSubject
 from odradek.sql.language.syntax.formatting import quoted_if_needed
 from odradek.sql.runtime.ddl.view_inputs import read_steps
 from odradek.sql.runtime.ddl.view_query import ViewQueryPlan
+from odradek.sql.runtime.running.row_faults import TaskValues
 from odradek.sql.runtime.running.view_delay import ViewDelay
 from odradek.sql.runtime.server.cluster import Cluster
 from odradek.streams.runtime.positions.offset_metadata import SKIPPED
@@ -261,13 +262,18 @@ class ViewProgress:
         """Whether these are the counts of all tasks."""
         return self._committed_values is not None and self._committed_values.keys() <= local.keys()
 
-    async def faults(self, local: Mapping[TopicPartition, dict[str, int]]) -> tuple[list[Finding], Counter[str]]:
-        """Return the faults and the counts. `local` has those of this server's tasks, which match the rows in their stores."""
+    async def faults(self, local: TaskValues, of_read: TaskValues) -> tuple[list[Finding], Counter[str]]:
+        """Return the faults and the counts. `local` has those of this server's tasks, which match the rows in their stores.
+
+        `of_read` has the counts that belong to the rows of a read. They apply if the view has no current fault.
+        """
         if not self.is_local(local):
             with suppress(ClientError, TimeoutError):
                 async with asyncio.timeout(_WARNINGS_S_MAX):
                     await self._read_committed_values()
         counts = self._counts(local)
+        if of_read and not (self.spans or faults_of(counts)):
+            counts = self._counts({**local, **of_read})
         return [*faults_of(counts), *(Finding(_REPLACED.format(topic), INCOMPLETE) for topic in self._replaced)], counts
 
     async def warnings(self, *, is_paused: bool) -> list[str]:

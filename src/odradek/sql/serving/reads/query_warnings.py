@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
@@ -297,13 +298,15 @@ class QueryWarnings:
         of_databases = {topic for database in catalog.databases.values() for topic in database.table_topics}
         return [origin.topic for origin in origins if origin.topic in of_databases or self._health.has_source(origin)]
 
-    async def faults(self, sources: Sequence[str], caller: Caller, topics: Sequence[str] = ()) -> list[Finding]:
-        """The faults of all queries that feed these sources, directly or not."""
+    async def faults(self, sources: Sequence[str], caller: Caller, topics: Sequence[str] = (), since_s: float = math.inf) -> list[Finding]:
+        """The faults of all queries that feed these sources, directly or not. See `Runner.faults` for `since_s`."""
         found = [Finding(text, INCOMPLETE) for text in self._left(sources, caller, topics)]
         for query_id in self._feeding(sources, topics):
             if (runner := self._queries.runners.get(query_id)) is None:
                 continue
-            faults = await runner.faults()
+            # A view further upstream has kept its wrong rows out of its topic.
+            is_read = runner.deployment.query.sink in sources
+            faults = await runner.faults(since_s if is_read else math.inf)
             if runner.view is not None and (plan_fault := view_plan_of(runner.deployment.query).plan_warning):
                 faults.append(Finding(plan_fault, INCOMPLETE))
             # A view counts its failures, so that they can end. Any other query has lost those rows for good.

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import math
 from collections.abc import Sequence
 from functools import partial
 from typing import Final, final
@@ -41,6 +43,8 @@ class ReadCheck:
         self._needs_own_writes = settings[OWN_WRITES]
         self._allows_mixed_commits = settings.allows_mixed_commits
         self._found: list[Finding] = []
+        # When the check before the read has passed, on the loop's clock.
+        self._checked_s = math.inf
         # After `attach`, the warnings that any read of these sources would get now. None if there is a fault, or this read had to wait.
         self.lasting_warnings: list[str] | None = None
         self.watch = databases.watch(sources, self._caller, used)
@@ -56,6 +60,7 @@ class ReadCheck:
         await self._warnings.refresh(self._sources, self._undeclared(), force=self._needs_latest)
         if self.rejects_faults:
             reject_faults([*await self._current(), *self._found])
+            self._checked_s = asyncio.get_running_loop().time()
 
     async def attach(self, rows: Rows) -> Rows:
         """Give a result the findings so far, and let it report later ones."""
@@ -91,7 +96,10 @@ class ReadCheck:
 
     async def _current(self, *, is_push: bool = False) -> list[Finding]:
         faults = [] if self.watch is None else await self.watch.findings(is_push=is_push)
-        faults += await self._warnings.faults(self._sources, self._caller, self._undeclared()) if self.rejects_faults else []
+        if self.rejects_faults:
+            # A push query reads a view's topic, which gets no wrong rows.
+            since_s = math.inf if is_push else self._checked_s
+            faults += await self._warnings.faults(self._sources, self._caller, self._undeclared(), since_s)
         return faults + await self._warnings.of_origins(self._sources, self._reads.topics, self._caller)
 
     async def _verify(self, rows: Rows) -> None:

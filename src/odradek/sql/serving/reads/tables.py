@@ -16,14 +16,15 @@ from typing import Any, Final, TypeVar, final
 import pyarrow as pa
 
 from odradek.base.backoff import Backoff
+from odradek.client import TopicPartition
 from odradek.sql.engines.columnar.view_copy import IDLE_S_MAX, ViewCopy
 from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.language.catalog.catalog import Catalog
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.types.sql_types import Row
-from odradek.sql.runtime.running.peers import Peers, TableRead
+from odradek.sql.runtime.running.peers import Peers, TablePage, TableRead
 from odradek.sql.runtime.running.persistent import PersistentQueries
-from odradek.sql.runtime.running.runner import Running
+from odradek.sql.runtime.running.runner import QueryRunner, Running
 from odradek.sql.runtime.running.runner_base import Runner
 from odradek.sql.runtime.server.errors import Unavailable
 from odradek.sql.runtime.server.services import Services
@@ -284,7 +285,10 @@ class Tables:
 
         async def remote(host: HostInfo, query: Query, partitions: Collection[int]) -> Page:
             assert peers is not None
-            return await peers.post(host, "read", TableRead(application_id, query, frozenset(partitions)), Page)
+            page = await peers.post(host, "read", TableRead(application_id, query, frozenset(partitions)), TablePage)
+            if page.faults and (runner := self._runner_of(application_id)) is not None:
+                runner.note_peer_faults({TopicPartition(topic, index): values for topic, index, values in page.faults})
+            return page
 
         send = partial(running.router.read, partitions=partitions, remote=None if peers is None else remote)
         if not running.has_snapshots:
@@ -324,13 +328,23 @@ class Tables:
                 raise Unavailable(f"Unable to execute pull query: the table {table} is not available, because {reason}")
             await asyncio.sleep(delay_s := _RETRIES_S.after(delay_s))
 
-    async def read_for_peer(self, read: TableRead) -> Page:
-        """Return those of the requested partitions that this server has."""
+    def _runner_of(self, application_id: str) -> QueryRunner | None:
         for runner in self._queries.runners.values():
-            if runner.deployment.application_id == read.application_id and runner.running is not None:
-                with suppress(StoreUnavailable):
-                    return await runner.running.router.read_local(read.query, read.partitions)
-        return Page(frozenset(), [])
+            if runner.deployment.application_id == application_id and isinstance(runner, QueryRunner):
+                return runner
+        return None
+
+    async def read_for_peer(self, read: TableRead) -> TablePage:
+        """Return those of the requested partitions that this server has, with the faults of the same commits."""
+        runner = self._runner_of(read.application_id)
+        if runner is not None and runner.running is not None:
+            started_s = asyncio.get_running_loop().time()
+            with suppress(StoreUnavailable):
+                page = await runner.running.router.read_local(read.query, read.partitions)
+                tasks = await runner.faults_for_peer(started_s)
+                faults = tuple((task.topic, task.partition, values) for task, values in tasks.items())
+                return TablePage(page.partitions, page.entries, page.cursor, faults)
+        return TablePage(frozenset(), [])
 
 
 def _page_query(running: Running, settings: SqlSettings, index: IndexRead | None) -> Query:

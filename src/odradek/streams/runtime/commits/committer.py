@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from functools import partial
 from typing import final
 
+from odradek.client import TopicPartition
 from odradek.streams.runtime.checks.history_guard import HistoryGuard
 from odradek.streams.runtime.commits.guarantees import Guarantee
 from odradek.streams.runtime.commits.schedule import CommitSchedule
@@ -35,6 +36,7 @@ class Committer:
         history: HistoryGuard,
         partition_counts: dict[str, int],
         counters: WorkerCounters,
+        before_local_commit: Callable[[Mapping[TopicPartition, dict[str, int]]], None] | None,
     ) -> None:
         self._guarantee = guarantee
         self._steps = steps
@@ -46,6 +48,7 @@ class Committer:
         self._history = history
         self._partition_counts = partition_counts
         self._counters = counters
+        self._before_local_commit = before_local_commit
         self._clock = asyncio.get_running_loop().time
 
     @property
@@ -74,6 +77,8 @@ class Committer:
             offsets = await self._guarantee.write(tasks, is_urgent=is_urgent)
             if offsets is None:
                 return False
+            if self._before_local_commit is not None:
+                self._before_local_commit({partition: task.committed_values for task in tasks for partition in task.partitions})
             has_local_writes = any(task.state.is_dirty and task.core.stores for task in tasks)
             await run_in(self._thread if has_local_writes else None, partial(_commit_locally, tasks, offsets))
         finally:
