@@ -39,6 +39,10 @@ class StoreUnavailable(QueryError):
     """A partition cannot be read here and now: it is moving, is being restored, or is on another instance."""
 
 
+class CommitPending(StoreUnavailable):
+    """The store is readable again after the commit that its worker has started."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Query:
     """Selects `key`, or the keys with `key_from` <= key < `key_before`. The times are inclusive. `after` is a page's cursor."""

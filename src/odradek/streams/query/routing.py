@@ -11,7 +11,7 @@ from typing import Final, TypeAlias, final
 
 from odradek.client import ClientError, partition_of_key
 from odradek.streams.assignment.task_id import HostInfo
-from odradek.streams.query.model import InvalidQuery, Page, Query, StoreUnavailable, merged
+from odradek.streams.query.model import CommitPending, InvalidQuery, Page, Query, StoreUnavailable, merged
 from odradek.streams.query.scans import read_page
 from odradek.streams.runtime.instance import Instance, PartitionHosts
 from odradek.streams.runtime.status import State
@@ -20,6 +20,7 @@ from odradek.streams.topology.key_partitioners import KeyPartitioner
 
 TIMEOUT_S: Final = 10.0
 _BLOCKED: Final = f"a worker did not answer within {TIMEOUT_S:g} s; an operator may be blocking it"
+_COMMIT_POLL_S: Final = 0.002
 # Partition counts rarely change, and a change also causes a rebalance, which forgets them.
 _COUNT_AGE_S_MAX: Final = 60.0
 
@@ -44,11 +45,17 @@ class Router:
         state = self._instance.state
         if state not in (State.RUNNING, State.REBALANCING):
             raise StoreUnavailable(f"the instance is {state.value}")
+        reason = _BLOCKED
         try:
             async with asyncio.timeout(TIMEOUT_S):
-                return merged(await self._instance.call(read_page, query, partitions), query.limit)
+                while True:
+                    try:
+                        return merged(await self._instance.call(read_page, query, partitions), query.limit)
+                    except CommitPending as error:
+                        reason = str(error)
+                    await asyncio.sleep(_COMMIT_POLL_S)
         except TimeoutError:
-            raise StoreUnavailable(_BLOCKED) from None
+            raise StoreUnavailable(reason) from None
         except WorkerFailed as error:
             raise StoreUnavailable(str(error)) from error
 

@@ -11,23 +11,22 @@ from typing import TYPE_CHECKING, Any, Final
 
 from odradek.streams.backends.snapshots import SnapshotUse
 from odradek.streams.errors import StoreError
-from odradek.streams.query.model import Entry, InvalidQuery, Page, Query, StoreUnavailable, UnknownStore, Visit, first_page
+from odradek.streams.query.model import CommitPending, Entry, InvalidQuery, Page, Query, StoreUnavailable, UnknownStore, Visit, first_page
 from odradek.streams.serdes.serde import SerdeUse
 from odradek.streams.stores.backend import Backend, iterate
-from odradek.streams.stores.expiring import ExpiringSpec, ExpiringStore
+from odradek.streams.stores.expiring import ExpiringStore
 from odradek.streams.stores.indexed import FIRST_KEY, IndexedSpec, IndexedStore, matching_keys
 from odradek.streams.stores.key_value import KeyValueSpec, KeyValueStore
+from odradek.streams.stores.queryable import can_be_queried
 from odradek.streams.stores.segmented import TIME, SegmentedSpec, SegmentedStore
-from odradek.streams.stores.session import SessionSpec, SessionStore
+from odradek.streams.stores.session import SessionStore
 from odradek.streams.stores.store import StateStore, StoreSpec
 from odradek.streams.stores.versioned import VersionedSpec, VersionedStore
-from odradek.streams.stores.window import WindowSpec
 from odradek.streams.topology.topology import Topology
 
 if TYPE_CHECKING:
     from odradek.streams.runtime.worker import Worker
 
-_QUERYABLE: Final = (KeyValueSpec, ExpiringSpec, IndexedSpec, WindowSpec, SessionSpec, VersionedSpec)
 _TIMESTAMP_BYTES: Final = 8
 
 
@@ -50,8 +49,7 @@ class StoreCodec:
 
 
 def queryable_stores(topology: Topology) -> dict[str, StoreSpec]:
-    """The stores that the application has named, without the internal ones of joins and suppression."""
-    return {name: spec for name, spec in sorted(topology.stores.items()) if spec.is_queryable and type(spec) in _QUERYABLE}
+    return {name: spec for name, spec in sorted(topology.stores.items()) if can_be_queried(spec)}
 
 
 def read_page(worker: Worker, query: Query, partitions: Collection[int] | None) -> Page:
@@ -63,7 +61,9 @@ def read_page(worker: Worker, query: Query, partitions: Collection[int] | None) 
         raise InvalidQuery(f"{query.store} is a versioned store, so a query by time needs a key")
     if query.snapshot is not None:
         return _read_snapshots(worker, query, query.snapshot, partitions)
-    local = worker.local_stores(query.store, include_stale=query.allows_stale)
+    local = worker.visible_stores(query.store, include_stale=query.allows_stale)
+    if local is None:
+        raise CommitPending(f"the store {query.store} is waiting for a commit; retry shortly")
     stores = {partition: store for partition, store in sorted(local.items()) if partitions is None or partition in partitions}
     return first_page(stores, [_scan(store, codec, query, partition) for partition, store in stores.items()], query.limit)
 

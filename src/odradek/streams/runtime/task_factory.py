@@ -19,6 +19,8 @@ from odradek.streams.runtime.state.state_directory import StateDirectory
 from odradek.streams.runtime.state.task_state import TaskState, database_kind
 from odradek.streams.settings import CACHE_BYTES, DEFAULT_DSL_STORE, DESERIALIZATION_HANDLER, LATE_TOPIC, MAX_AHEAD_MS, NUM_STREAM_THREADS
 from odradek.streams.stores.backend import Backend
+from odradek.streams.stores.indexed import IndexedSpec
+from odradek.streams.stores.queryable import can_be_queried
 from odradek.streams.stores.store import StateStore, StoreSpec
 from odradek.streams.topology.nodes import SinkNode
 from odradek.streams.topology.realignment import global_tables_topology
@@ -47,6 +49,8 @@ class TaskFactory:
         self.partition_counts = dict.fromkeys(_self_partitioned_topics(topology), 0)
         self._settings = settings = clients.settings
         self.cache_bytes = -(-settings[CACHE_BYTES] // settings[NUM_STREAM_THREADS])
+        # The stores whose queries need a `CommittedStore`.
+        self.isolated_stores = _isolated_stores(topology) if settings.is_exactly_once else frozenset[str]()
         plan = WatermarkPlan(topology)
         self._depends_on_time = bool(plan.needed)
         self.watermarks = plan if plan.needed and not settings.follows_java else None
@@ -78,6 +82,7 @@ class TaskFactory:
             name,
             changelogs,
             frozenset(spec.name for spec in persistent),
+            isolated=self.isolated_stores,
             layout=LocalLayout(persistent, self._settings, is_global=part.is_global),
             try_lock=partial(self._directory.try_lock, name),
             open_database=database_kind(self._settings, has_snapshots=has_snapshots),
@@ -113,6 +118,12 @@ class TaskFactory:
         if count := self.partition_counts.setdefault(topic, 0):
             return count
         raise PartitionCountUnknown(topic)
+
+
+def _isolated_stores(topology: Topology) -> frozenset[str]:
+    """A global store has only committed records, and an indexed store hides its uncommitted writes itself."""
+    names = {name for name, spec in topology.stores.items() if can_be_queried(spec) and not isinstance(spec, IndexedSpec)}
+    return frozenset(names.difference(topology.global_stores))
 
 
 def _self_partitioned_topics(topology: Topology) -> list[str]:

@@ -583,6 +583,28 @@ class Worker:
         usable = ((task_id, state) for task_id, state in states if task_id in self._tasks.running or (include_stale and state.is_open))
         return {task_id.partition: state.core.stores[name] for task_id, state in usable if name in state.core.stores}
 
+    def visible_stores(self, name: str, *, include_stale: bool = False) -> dict[int, StateStore] | None:
+        """Like `local_stores`, for queries: with exactly-once, a store shows its last commit.
+
+        None means that the last commit is unreadable. The worker then commits immediately, and the caller retries.
+        """
+        stores = self.local_stores(name, include_stale=include_stale)
+        if not stores or name not in self._factory.isolated_stores:
+            return stores
+        is_readable = True
+        for task in self._tasks.running.values():
+            committed = task.state.committed_stores.get(name)
+            if committed is None:
+                continue
+            store = committed.for_query(task.committed_values, is_dirty=task.state.is_dirty)
+            if store is None:
+                is_readable = False
+            else:
+                stores[task.id.partition] = store
+        if not is_readable:
+            self.request_commit()
+        return stores if is_readable else None
+
     def open_commit(self) -> int | None:
         """The number of a commit that Kafka may have completed, although the stores do not show it yet."""
         return self._committer.open_commit if self.has_started else None

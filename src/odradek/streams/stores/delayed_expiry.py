@@ -23,8 +23,11 @@ class DelayedExpiry:
 
     def __init__(self, backend: Backend, retention_ms: int) -> None:
         self._backend, self._retention_ms = backend, retention_ms
-        saved = backend.get(_KEY)
         self.kept_from: int
+        self.load()
+
+    def load(self) -> None:
+        saved = self._backend.get(_KEY)
         self.kept_from, self._checkpoint_ms, self._open_from = (0, -1, 0) if saved is None else _SAVED.unpack(saved)
 
     def advance(self, now_ms: int, open_from: int) -> None:

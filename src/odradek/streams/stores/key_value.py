@@ -111,6 +111,9 @@ class KeyValueStore(StateStore, Generic[K, V]):
     def flush(self) -> bool:
         return self.cache.flush()
 
+    def reload(self) -> None:
+        self.cache.invalidate()
+
     def row_id(self, key: Any) -> bytes:
         return self.encode_key(key)
 

@@ -90,14 +90,23 @@ class SegmentedStore(StateStore, Generic[K, V]):
         self.encode_key, self._decode_key = spec.key_serde.encoder(use), spec.key_serde.decoder(use)
         self._changelog_key, self._public_key = changelog_key_reader(self.suffix_bytes), self._key_reader()
         self.cache = StoreCache(context, spec.value_serde, self._changelog_key, self._public_key)
-        saved = context.backend.get(_STREAM_TIME_KEY)
         # The highest time of any entry. Retention is measured from it.
-        self.observed_time: int = -1 if saved is None else TIME.unpack(saved)[0]
+        self.observed_time = self._stored_time()
         self._saved_time, self._first_segment = self.observed_time, 0
         self._open_ms = spec.open_ms or 0
         self._delay = None if spec.open_ms is None else DelayedExpiry(context.backend, spec.retention_ms)
         # With emit-on-close: whether a window has been forwarded.
         self.is_emitted: Callable[[Windowed[K]], bool] = lambda window: True
+
+    def _stored_time(self) -> int:
+        saved = self._context.backend.get(_STREAM_TIME_KEY)
+        return -1 if saved is None else int(TIME.unpack(saved)[0])
+
+    def reload(self) -> None:
+        self.observed_time = self._saved_time = self._stored_time()
+        if self._delay is not None:
+            self._delay.load()
+        self.cache.invalidate()
 
     @abstractmethod
     def _key_reader(self) -> Callable[[bytes], Windowed[K]]:

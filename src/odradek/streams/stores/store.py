@@ -61,6 +61,10 @@ class StateStore(ABC):
         """Write cached updates to the backend and the changelog, and forward them. Returns whether there were any."""
         return False
 
+    def reload(self) -> None:
+        """Forget what was read from the backend, after another object has changed it. The queryable stores implement this."""
+        raise NotImplementedError
+
     def row_id(self, key: Any) -> bytes:
         """Bytes that are equal exactly for the keys of one row. The stores of tables implement this."""
         raise NotImplementedError

@@ -64,12 +64,19 @@ class VersionedStore(StateStore, Generic[K, V]):
         self.encode_key, self._decode_key = spec.key_serde.encoder(keys), spec.key_serde.decoder(keys)
         self._encode, self._decode = spec.value_serde.encoder(values), spec.value_serde.decoder(values)
         self._latest = StoreCache(replace(context, is_logged=False, is_cached=False), BYTES, bytes, bytes)
-        stored = self._backend.get(_STREAM_TIME)
-        self._stream_time: int = -1 if stored is None else _TIME.unpack(stored)[0]
+        self._stream_time = self._stored_time()
         self._saved_stream_time = self._stream_time
         self._next_expiry = 0
         # Restoration has expired the versions before this time.
         self._restored_start = 0
+
+    def _stored_time(self) -> int:
+        stored = self._backend.get(_STREAM_TIME)
+        return -1 if stored is None else int(_TIME.unpack(stored)[0])
+
+    def reload(self) -> None:
+        self._stream_time = self._saved_stream_time = self._stored_time()
+        self._latest.invalidate()
 
     def get(self, key: K, as_of: int | None = None) -> V | None:
         """Return the latest value, or the one that was valid at `as_of`."""

@@ -1,4 +1,4 @@
-"""SELECT shows only what a view has committed."""
+"""SELECT shows only what a view or a persistent query has committed."""
 
 # ruff: noqa: F811
 import threading
@@ -7,6 +7,7 @@ import psycopg
 import pytest
 
 from odradek.sql import connect
+from odradek.streams.runtime.record_writer import RecordWriter
 from odradek.streams.runtime.shared_commit import SharedCommitFailed
 from odradek.streams.runtime.task_output import TaskOutput
 from odradek.streams.runtime.worker import Worker
@@ -66,6 +67,30 @@ def test_reads_omit_the_changes_of_an_open_transaction(server, sql, abort):
         is_due.set()
         sql.execute("REFRESH MATERIALIZED VIEW v")
         assert [sorted(client.execute(*read)) for read in READS] == [[(1, 20)], [(2, 10)], [(1, 20), (2, 10)], [(2, 20)]]
+
+
+def test_pull_queries_of_a_table_omit_the_changes_of_an_open_transaction(server, sql, monkeypatch):
+    is_waiting, may_commit = threading.Event(), threading.Event()
+    commit_transaction = RecordWriter.commit_transaction
+
+    async def delayed_commit(*arguments):
+        is_waiting.set()
+        await until(may_commit.is_set)
+        await commit_transaction(*arguments)
+
+    sql.execute("INSERT INTO t VALUES (1, 'a', 10)")
+    sql.execute("CREATE TABLE v AS SELECT id, n FROM t WHERE n >= 10")
+    assert sql.execute("SELECT id, n FROM v").fetchall() == [(1, 10)]
+    with reader(server) as client:
+        monkeypatch.setattr(RecordWriter, "commit_transaction", delayed_commit)
+        try:
+            sql.execute("INSERT INTO t VALUES (1, 'a', 20)")
+            wait_until(is_waiting.is_set)
+            for _ in range(4):
+                assert [client.execute(*read).fetchall() for read in READS] == [[(1, 10)]] * len(READS)
+        finally:
+            may_commit.set()
+    assert sql.execute("SELECT id, n FROM v").fetchall() == [(1, 20)]
 
 
 def test_fault_lasts_until_its_correction_is_committed(server, sql, abort):

@@ -484,6 +484,7 @@ class PersistentQueries:
             await await_commits(inputs)
             if holds_records:
                 await self._await_held_records(runner, pause)
+        await await_visible_commits(runner, self._peers)
         runner.has_caught_up = runner.has_caught_up or runner.is_active
 
     async def _await_held_records(self, runner: QueryRunner, pause: Callable[[], Awaitable[bool]]) -> None:

@@ -1,4 +1,4 @@
-"""Waits until the stores of a view show the commits that Kafka has.
+"""Waits until the stores of a view or a table show the commits that Kafka has.
 
 A worker applies a commit to its stores when the response arrives, and another client can see the committed offsets before that.
 """
@@ -9,7 +9,6 @@ import asyncio
 from contextlib import suppress
 from typing import Final
 
-from odradek.sql.engines.views.publisher import ROWS
 from odradek.sql.runtime.running.peers import Peers
 from odradek.sql.runtime.running.runner_base import Runner
 from odradek.streams.query.model import StoreUnavailable
@@ -20,11 +19,14 @@ _POLL_S: Final = 0.002
 
 async def await_visible_commits(runner: Runner, peers: Peers | None) -> None:
     """Wait for all servers. One that cannot be reached returns no rows either, and an older one does not hold back its writes."""
+    running = runner.running
+    if running is None or running.query.table is None:
+        return
     await await_local_commits(runner)
-    if peers is None or runner.running is None:
+    if peers is None:
         return
     try:
-        partitions = await runner.running.router.hosts(ROWS)
+        partitions = await running.router.hosts(running.query.table.store)
     except StoreUnavailable:
         return
     active_hosts = {hosts.active for hosts in partitions.values() if hosts.active is not None}

@@ -37,7 +37,7 @@ class LocalTable:
     def _stores(self, *, include_computing: bool = False) -> dict[int, KeyValueStore[Any, Any]]:
         stores: dict[int, Any] = {}
         for worker in self.instance.loop_workers(include_computing=include_computing):
-            stores |= worker.local_stores(self._access.store)
+            stores |= worker.visible_stores(self._access.store) or {}
         return stores if len(stores) == self._partition_count else {}
 
     def partitions(self, *, include_computing: bool = False) -> list[StorePartition]:

@@ -356,7 +356,8 @@ def _page_query(running: Running, settings: SqlSettings, index: IndexRead | None
 
 
 def _read_local(worker: Worker, name: str, partition: int, key: Row) -> tuple[Any, int] | None:
-    store = worker.local_stores(name).get(partition)
+    stores = worker.visible_stores(name) or {}
+    store = stores.get(partition)
     if isinstance(store, IndexedStore):
         stored = store.synced().get(store.encode_key(key))
         return None if stored is None else store.cache.decoded(stored)

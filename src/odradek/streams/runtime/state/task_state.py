@@ -22,12 +22,14 @@ from odradek.streams.backends.database import CorruptDatabase, Database, OpenDat
 from odradek.streams.backends.snapshots import Snapshots
 from odradek.streams.errors import StoreError
 from odradek.streams.processors.task import Task
+from odradek.streams.runtime.state.committed_store import CommittedStore
 from odradek.streams.runtime.state.local_layout import LocalLayout
 from odradek.streams.runtime.state.state_directory import LockedDirectory
 from odradek.streams.settings import STATE_BACKEND, StreamsSettings
 from odradek.streams.stores.backend import Backend, MemoryBackend
 from odradek.streams.stores.held_writes import HeldWrites
 from odradek.streams.stores.indexed import IndexedStore
+from odradek.streams.stores.open_transaction import OpenTransaction
 from odradek.streams.stores.store import StoreSpec
 
 log = logging.getLogger("odradek.streams")
@@ -59,12 +61,13 @@ class TaskState:
         changelogs: Mapping[TopicPartition, StoreSpec],
         persistent: frozenset[str],
         *,
+        isolated: frozenset[str],
         layout: LocalLayout,
         try_lock: Callable[[], LockedDirectory | None],
         open_database: OpenDatabase,
         new_core: NewCore,
     ) -> None:
-        """`persistent` names the stores that are kept on disk."""
+        """`persistent` names the stores that are kept on disk, and `isolated` those that get a `CommittedStore`."""
         self.name = name
         self.changelogs = changelogs
         # The next offset to apply from each changelog, and the id of the topic that it belongs to. An empty store has neither.
@@ -84,7 +87,10 @@ class TaskState:
         self.trimmed_sources: set[TopicPartition] = set()
         # When the state on disk was last used before it was opened, until that has been checked.
         self.unused_since_ms: int | None = None
+        # Empty unless the task is running.
+        self.committed_stores: dict[str, CommittedStore] = {}
         self._persistent = persistent
+        self._isolated = isolated
         self._layout = layout
         self._try_lock = try_lock
         self._open_database = open_database
@@ -93,7 +99,8 @@ class TaskState:
         self._database: Database | None = None
         self._memory: dict[str, Backend] = {}
         self._core: Task | None = None
-        self._held: list[HeldWrites] = []
+        self._transactions: dict[str, OpenTransaction] = {}
+        self._held: list[HeldWrites | CommittedStore] = []
 
     def try_open(self) -> bool:
         """Return False while another worker of the instance still holds the directory."""
@@ -159,14 +166,29 @@ class TaskState:
         return self._core
 
     def _backend(self, spec: StoreSpec) -> Backend:
+        backend = self._storage(spec)
+        if spec.name in self._isolated:
+            backend = self._transactions[spec.name] = OpenTransaction(backend)
+        return backend
+
+    def _storage(self, spec: StoreSpec) -> Backend:
         if self._database is not None and spec.name in self._persistent:
             return self._database.backend(spec.name)
         return self._memory.setdefault(spec.name, MemoryBackend())
 
     def hide_uncommitted(self) -> None:
-        """Let the queries of this core's indexed stores see only commits. Snapshots already do that, for a transaction of any size."""
+        """Let queries see only commits. Snapshots already do that for indexed stores, for a transaction of any size."""
+        core = self.core
+        self.committed_stores = {name: CommittedStore(core, name, transaction) for name, transaction in self._transactions.items()}
+        self._held = list(self.committed_stores.values())
         if self.snapshots is None:
-            self._held = [store.hold_writes() for store in self.core.stores.values() if isinstance(store, IndexedStore)]
+            self._held += [store.hold_writes() for store in core.stores.values() if isinstance(store, IndexedStore)]
+
+    def _drop_core(self) -> None:
+        self._core = None
+        self._transactions = {}
+        self.committed_stores = {}
+        self._held = []
 
     @property
     def uncommitted_bytes(self) -> int:
@@ -205,8 +227,7 @@ class TaskState:
     def release_core(self) -> None:
         """Drop the operators and caches of a task that has stopped, and whatever it wrote after its last commit."""
         self.committed_live_from_ms = {}
-        self._core = None
-        self._held = []
+        self._drop_core()
         self.positions = {one: position for one, position in self.positions.items() if self.changelogs[one].uses_backend}
         if self._database is not None:
             self._database.rollback()
@@ -224,9 +245,9 @@ class TaskState:
     def wipe(self, reason: str) -> None:
         """Delete all data, so that the stores are restored from the start."""
         log.warning("discarding the local state of a task", extra={"task": self.name, "reason": reason})
-        self._core, self._memory, self.positions, self.topic_ids, self.is_dirty = None, {}, {}, {}, False
+        self._drop_core()
+        self._memory, self.positions, self.topic_ids, self.is_dirty = {}, {}, {}, False
         self.histories = {}
-        self._held = []
         if self._directory is not None:
             self._close_database()
             self._directory.clear()
@@ -246,8 +267,8 @@ class TaskState:
     def close(self) -> None:
         """Discard what is not committed, and unlock the directory. `state.cleanup.delay.ms` counts from now."""
         is_corrupt = self._database is not None and self._database.is_corrupt
-        self._core, self._memory, self.is_open = None, {}, False
-        self._held = []
+        self._drop_core()
+        self._memory, self.is_open = {}, False
         self._close_database()
         directory, self._directory = self._directory, None
         if directory is not None:
