@@ -1,3 +1,5 @@
+"""Every view that a test runs in memory must keep each section of its state within its own keys."""
+
 import pytest
 
 from odradek.streams.stores.backend import Backend, MemoryBackend, prefix_end
