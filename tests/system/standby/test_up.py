@@ -22,7 +22,7 @@ def contexts(tmp_path, monkeypatch):
 
 
 def produce(region, topic, text):
-    ran = run_line(f"odradek produce {topic} --context {region.name}", text.encode())
+    ran = run_line(f"odradek produce {topic} --values text --context {region.name}", text.encode())
     assert ran.code == 0, ran
 
 

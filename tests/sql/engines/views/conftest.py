@@ -33,6 +33,11 @@ class ConfinedPart(Backend):
         self._check_range(start, end)
         return self._backend.scan(start, end, limit, reverse)
 
+    def scan_each(self, ranges, limit):
+        for start, end in ranges:
+            self._check_range(start, end)
+        return self._backend.scan_each(ranges, limit)
+
     def delete_range(self, start, end):
         self._check_range(start, end)
         self._backend.delete_range(start, end)
