@@ -10,7 +10,7 @@ from odradek.backup.masking import masked_batches
 from odradek.backup.passwords import PasswordProtection, data_keys, opened_batches
 from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.config.redaction import HIDDEN, is_secret
-from odradek.connect.error_redaction import _password_names
+from odradek.connect.error_redaction import password_names
 from odradek.connect.plugin.catalog import Catalog
 from odradek.records.batch import Codec, Record, check_crc, decode_records, iterate_batches
 from odradek.records.builder import encode_batch
@@ -82,7 +82,7 @@ def test_restart_with_the_same_secret_adds_no_data_key():
 
 
 def test_masking_knows_every_password_of_the_built_in_connectors():
-    names = {name for connector in Catalog.installed().all() for name in _password_names(connector)}
+    names = {name for connector in Catalog.installed().all() for name in password_names(connector)}
 
     assert names
     assert [name for name in names if not is_secret(name)] == []

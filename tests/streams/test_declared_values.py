@@ -12,6 +12,7 @@ import dateutil.tz
 import msgspec
 import pydantic
 import pytest
+import pytz
 
 from odradek.streams import Streams
 from odradek.streams.errors import StreamsError
@@ -71,7 +72,7 @@ def test_fixed_offsets_and_converted_numbers_stay_json(zone):
 
 
 def in_berlin(library, instant):
-    zone = dateutil.tz.gettz("Europe/Berlin") if library == "dateutil" else pytest.importorskip("pytz").timezone("Europe/Berlin")
+    zone = dateutil.tz.gettz("Europe/Berlin") if library == "dateutil" else pytz.timezone("Europe/Berlin")
     return instant.astimezone(zone)
 
 
