@@ -56,7 +56,9 @@ def random_operation(rng, prefix):
 @pytest.mark.parametrize("memory_bytes", [3_000, 1 << 20])
 def test_random_operations_on_parts_with_evictions_rollbacks_and_crashes(tmp_path, monkeypatch, memory_bytes):
     use_tiny_runs(monkeypatch)
-    for name, limit in {"ENTRIES_MAX": 16, "_SPARE_WRITES": 20, "_BLOCKS_MAX": 5, "DIRECT_COMMITS": 2}.items():
+    limits = {"ENTRIES_MAX": 16, "_SPARE_WRITES": 20, "_BLOCKS_MAX": 5, "DIRECT_COMMITS": 2}
+    limits |= {"_UNSAVED_BYTES_MAX": 150, "_PAGE_ENTRIES": 6, "ENTRY_BYTES_MAX": 22, "_SAMPLE_BYTES": 300}
+    for name, limit in limits.items():
         monkeypatch.setattr(buffer, name, limit)
     rng, memory = random.Random(random_seed()), BufferMemory(memory_bytes)
     directory, saved, model = tmp_path / "0", [], MemoryBackend()
@@ -117,6 +119,13 @@ def test_only_a_scan_after_the_first_commit_stops_the_buffering(database):
         database.commit(b"")
         store.put(key, b"value")
         assert (key not in table_of(database)) == is_buffered
+
+
+def test_large_entries_go_to_the_table(tmp_path):
+    with closing(BufferedDatabase(tmp_path, ["store"])) as database:
+        for entry in numbered(range(300), bytes(10_000)):
+            database.backend("store").put(*entry)
+        assert (len(table_of(database)), database.backend("store").size_bytes) == (300, 0)
 
 
 def test_a_store_with_an_index_writes_directly(database):

@@ -1,4 +1,4 @@
-"""The table of blocks. A block has the writes of one buffer in one commit, or all entries of that buffer."""
+"""The table of blocks. A block has consecutive writes of one buffer, usually those of one commit."""
 
 from __future__ import annotations
 

@@ -15,7 +15,7 @@ A dict has no order. A scan therefore moves the entries to the table, and the fo
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from itertools import islice
+from itertools import batched, islice
 from typing import Final, Protocol, final
 
 from odradek.streams.backends.external_sort import Write
@@ -32,7 +32,13 @@ _ENTRY_BYTES: Final = 130
 _WRITES_PER_ENTRY_MAX: Final = 3
 _SPARE_WRITES: Final = 256
 _BLOCKS_MAX: Final = 2_048
-# After a scan, this many commits write directly. At ten commits a second, that is ten minutes.
+# Encoded writes are a second copy, so they wait for the commit only up to this size. A replacement is encoded in pages too.
+_UNSAVED_BYTES_MAX: Final = 1 << 20
+_PAGE_ENTRIES: Final = 2_048
+# Larger entries cost by their bytes, which blocks would only write more often. The mean is judged from a sample of at least 1 MiB.
+ENTRY_BYTES_MAX: Final = 512
+_SAMPLE_BYTES: Final = 1 << 20
+# After a scan or large entries, this many commits write directly. At ten commits a second, that is ten minutes.
 DIRECT_COMMITS: Final = 6_000
 _UNKNOWN: Final = b"not in the buffer"
 
@@ -64,6 +70,7 @@ class WriteBuffer(Backend):
         self._entries: Entries = {}
         # The encoded writes that no block has yet.
         self._unsaved: list[bytes] = []
+        self._unsaved_bytes = 0
         # These count the blocks and the unsaved writes.
         self._write_count = self._written_bytes = 0
         self._direct_until = 0
@@ -160,7 +167,10 @@ class WriteBuffer(Backend):
     def _add(self, added: Entries) -> None:
         self._entries |= added
         self._note_unsaved(added)
-        if len(self._entries) > ENTRIES_MAX:
+        if self._written_bytes > max(_SAMPLE_BYTES, ENTRY_BYTES_MAX * self._write_count):
+            self._direct_until = self._owner.commit_count + DIRECT_COMMITS
+            self._evict(len(self._entries))
+        elif len(self._entries) > ENTRIES_MAX:
             self._evict(len(self._entries) - int((1 - _EVICTED_SHARE) * ENTRIES_MAX))
         else:
             self._on_changed()
@@ -171,6 +181,13 @@ class WriteBuffer(Backend):
         self._unsaved.append(data)
         self._write_count += len(written)
         self._written_bytes += len(data)
+        self._unsaved_bytes += len(data)
+        if self._unsaved_bytes > _UNSAVED_BYTES_MAX:
+            self.save()
+
+    def _forget_writes(self) -> None:
+        self._unsaved = []
+        self._unsaved_bytes = self._write_count = self._written_bytes = 0
 
     def shrink(self) -> None:
         """Move some of the entries to the table."""
@@ -191,9 +208,9 @@ class WriteBuffer(Backend):
         count = len(self._entries)
         if not count or self._write_count > _WRITES_PER_ENTRY_MAX * count + _SPARE_WRITES or len(self._blocks) >= _BLOCKS_MAX:
             self._blocks.clear()
-            self._unsaved, self._write_count, self._written_bytes = [], 0, 0
-            if count:
-                self._note_unsaved(self._entries)
+            self._forget_writes()
+            for page in batched(self._entries.items(), _PAGE_ENTRIES, strict=False):
+                self._note_unsaved(dict(page))
         self._report_size()
 
     def _report_size(self) -> None:
@@ -208,11 +225,12 @@ class WriteBuffer(Backend):
         """Call this before the database commits."""
         if self._unsaved:
             self._blocks.append(self._unsaved)
-            self._unsaved = []
+            self._unsaved, self._unsaved_bytes = [], 0
 
     def load(self) -> None:
         """Return to what the blocks have."""
-        self._entries, self._unsaved, self._write_count, self._written_bytes = {}, [], 0, 0
+        self._entries = {}
+        self._forget_writes()
         for writes, size_bytes in self._blocks.load():
             for written in writes:
                 self._entries |= written
