@@ -5,13 +5,18 @@ An abort discards this object together with the task. `size_bytes` counts toward
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Final, final
 
 from odradek.streams.stores.backend import Backend
 
 # The memory of an entry apart from its key and value: the dict slot and the object headers.
-_ENTRY_BYTES: Final = 120
+ENTRY_BYTES: Final = 120
+
+
+def held_size_bytes(writes: Mapping[bytes, bytes | None]) -> int:
+    """The memory that these writes take in a dict."""
+    return ENTRY_BYTES * len(writes) + sum(map(len, writes)) + sum(map(len, filter(None, writes.values())))
 
 
 @final
@@ -46,7 +51,7 @@ class HeldWrites(Backend):
             return
         added = dict(entries)
         self._held |= added
-        self.size_bytes += _ENTRY_BYTES * len(added) + sum(map(len, added)) + sum(map(len, filter(None, added.values())))
+        self.size_bytes += held_size_bytes(added)
 
     def scan(self, start: bytes, end: bytes | None, limit: int, reverse: bool = False) -> list[tuple[bytes, bytes]]:
         held = {key: value for key, value in self._held.items() if start <= key and (end is None or key < end)}

@@ -19,11 +19,10 @@ from itertools import islice
 from typing import Final, NoReturn, final
 
 from odradek.streams.stores.backend import Backend, MemoryBackend, iterate
+from odradek.streams.stores.held_writes import ENTRY_BYTES, held_size_bytes
 
 # A worker commits at half of this size, so only a single large step reaches it, such as the expiry of a segment.
 SAVED_BYTES_MAX: Final = 32 << 20
-# The memory of an entry apart from its key and value: the dict slot and the object headers.
-_ENTRY_BYTES: Final = 120
 _NOT_HELD: Final = b"not held"
 
 
@@ -107,7 +106,7 @@ class OpenTransaction(Backend):
     def _hold(self, key: bytes, value: bytes | None) -> None:
         earlier = self._held.get(key, _NOT_HELD)
         if earlier is _NOT_HELD:
-            self._held_bytes += _ENTRY_BYTES + len(key)
+            self._held_bytes += ENTRY_BYTES + len(key)
         elif earlier:
             self._held_bytes -= len(earlier)
         if value:
@@ -118,9 +117,7 @@ class OpenTransaction(Backend):
 
     def _hold_all(self, added: dict[bytes, bytes | None]) -> None:
         self._held |= added
-        self._held_bytes += _ENTRY_BYTES * len(added)
-        self._held_bytes += sum(map(len, added))
-        self._held_bytes += sum(map(len, filter(None, added.values())))
+        self._held_bytes += held_size_bytes(added)
         if self._held_bytes > SAVED_BYTES_MAX:
             self._stop_holding()
 
@@ -181,7 +178,7 @@ class CommittedEntries(Backend):
     def save(self, key: bytes, value: bytes | None) -> None:
         """Keep the committed value of a key that is about to change in the backend."""
         self._changed_keys.add(key)
-        self.size_bytes += _ENTRY_BYTES + len(key)
+        self.size_bytes += ENTRY_BYTES + len(key)
         if value is not None:
             self._saved.put(key, value)
             self.size_bytes += len(value)
