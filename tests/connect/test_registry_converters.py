@@ -103,6 +103,36 @@ def test_value_and_schema_come_back(name: str, registry: ScriptedRegistry) -> No
     assert gone_through(converter(name, registry), value, schema) == (value, schema)
 
 
+NULLABLE_TAGS = struct_of({"id": INT32, "tags": array_of(STRING, is_optional=True)}, name="shop.public.t.Value", is_optional=True)
+
+
+@pytest.mark.parametrize(
+    ("value", "schema"),
+    [
+        ({"id": 1, "tags": None}, NULLABLE_TAGS),
+        ({"tags": None}, struct_of({"tags": map_of(STRING, INT32, is_optional=True)})),
+        ({"after": {"id": 1, "tags": None}}, struct_of({"after": NULLABLE_TAGS}, name="shop.public.t.Envelope")),
+        ({"rows": [{"id": 1, "tags": []}, {"id": 2, "tags": None}]}, struct_of({"rows": array_of(NULLABLE_TAGS)})),
+        ({"rows": {"a": {"id": 1, "tags": None}}}, struct_of({"rows": map_of(STRING, NULLABLE_TAGS)})),
+        ({"rows": [{"tags": ["a"]}, {"tags": None}]}, None),
+    ],
+)
+def test_protobuf_rejects_a_null_collection_unless_writes_may_be_lossy(value, schema, registry):
+    with pytest.raises(DataError, match=r"the field tags is null.*lossy\.writes\.enabled=true"):
+        converter(PROTOBUF, registry).write("t", value, schema, [])
+    read, _ = gone_through(converter(PROTOBUF, registry, lossy_writes_enabled="true"), value, schema)
+    assert "None" not in repr(read)
+
+
+def test_protobuf_accepts_the_null_arrays_that_stand_for_no_column_value(registry):
+    envelope = struct_of({"before": NULLABLE_TAGS, "after": NULLABLE_TAGS}, name="shop.public.t.Envelope")
+    delete, _ = gone_through(converter(PROTOBUF, registry), {"before": {"id": 1, "tags": None}, "after": None}, envelope)
+    assert delete == {"before": {"id": 1, "tags": []}, "after": None}
+    name = "io.debezium.connector.common.TransactionMetadataValue"
+    transaction = struct_of({"data_collections": array_of(STRING, is_optional=True)}, name=name)
+    assert converter(PROTOBUF, registry).write("transaction", {"data_collections": None}, transaction, [])
+
+
 def test_message_comes_back_with_the_types_that_protobuf_has(registry: ScriptedRegistry) -> None:
     value, schema = gone_through(converter(PROTOBUF, registry), VALUE, ORDER)
     assert value == VALUE

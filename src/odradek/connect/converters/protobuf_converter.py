@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import lru_cache
 from typing import Any, ClassVar, Final, Self, final
 
+from odradek.config.value_text import SettingType
+from odradek.connect.converters.null_collections import null_collection_check
 from odradek.connect.converters.protobuf_schemas import proto_text_of, write_rule
 from odradek.connect.converters.registered_types import RegisteredTypes
-from odradek.connect.converters.registry_converter import connect_decoder, converter_error
-from odradek.connect.converters.registry_settings import RegistrySettings, registry_settings
+from odradek.connect.converters.registry_converter import RegistryConverter, connect_decoder, converter_error
+from odradek.connect.converters.registry_settings import RegistrySettings, registry_definitions, registry_settings
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.inference import inferred_schema
 from odradek.connect.data.schema import Schema
 from odradek.connect.data.value_types import connect_schema
+from odradek.connect.plugin.settings import Definition
 from odradek.records.record import Header
 from odradek.schema.parsed_schema import SchemaType
 from odradek.schema.protobuf.message_indexes import FIRST_MESSAGE
@@ -28,17 +32,26 @@ from odradek.serde.schema_choice import SchemaChoice
 from odradek.values.conversion import Convert, conversion, nullable
 
 SCHEMAS_MAX: Final = 1_000
+_LOSSY_WRITES: Final = Definition(
+    name="lossy.writes.enabled",
+    type=SettingType.BOOLEAN,
+    doc="Write a null array or map as an empty one. Otherwise such a record fails.",
+    default=False,
+)
 
 
 @final
 class ProtobufConverter:
     """Infers a schema for schemaless values."""
 
+    ignored_settings: ClassVar = RegistryConverter.ignored_settings
     registry_prefix: ClassVar = ""
 
-    def __init__(self, settings: RegistrySettings, *, is_key: bool) -> None:
+    def __init__(self, settings: RegistrySettings, *, is_key: bool, is_lossy: bool) -> None:
         self._registry, self._settings = settings
         self._is_key = is_key
+        self._is_lossy = is_lossy
+        self._null_check = lru_cache(SCHEMAS_MAX)(null_collection_check)
         self._serde = ProtobufSerde(self._registry, settings=self._settings)
         self._reader = RecordReader(
             self._registry,
@@ -60,10 +73,16 @@ class ProtobufConverter:
         """Register new schemas that only the registry's default compatibility level rejects."""
         self._types.follows_migrations = True
 
+    @staticmethod
+    def definitions() -> list[Definition]:
+        """The settings, for the REST API."""
+        return [*registry_definitions(), _LOSSY_WRITES]
+
     @classmethod
     def from_config(cls, config: Mapping[str, str], *, is_key: bool) -> Self:
         """Raises SettingError."""
-        return cls(registry_settings(config), is_key=is_key)
+        of_registry = {name: text for name, text in config.items() if name != _LOSSY_WRITES.name}
+        return cls(registry_settings(of_registry), is_key=is_key, is_lossy=bool(_LOSSY_WRITES.value_in(config)))
 
     def read(self, topic: str, data: bytes | None, headers: Sequence[Header]) -> tuple[Any, Schema | None]:
         """See `Converter.read`."""
@@ -78,12 +97,18 @@ class ProtobufConverter:
         """See `Converter.write`."""
         if value is None:
             return None
+        schema = schema or inferred_schema(value)
+        if not self._is_lossy and (check_nulls := self._null_check(schema)) is not None:
+            try:
+                check_nulls(value)
+            except (TypeError, AttributeError) as error:
+                raise DataError(f"the value does not match its schema: {error}") from error
 
         def serialize(content: Any, known: Schema) -> bytes | None:
             return self._serde.serialize(topic, self._message(topic, content, known), is_key=self._is_key, headers=headers)
 
         try:
-            return self._types.write(topic, value, schema or inferred_schema(value), serialize)
+            return self._types.write(topic, value, schema, serialize)
         except SerdeError as error:
             raise converter_error(error) from error
 
