@@ -91,7 +91,7 @@ class Readers:
                     lambda: admin.committed_offsets([name]),
                     accept=lambda found: {key: one.offset for key, one in found.single().items()} == ends,
                 )
-            (self.keys,) = await instance.call(lambda worker: [key for key in "abc" if worker.local_stores("rows")[0].get(key)])
+            (self.keys,) = await instance.call(lambda worker: [key for key in "abc" if worker.stores.local("rows")[0].get(key)])
             return causes(topic, distinct_warnings(await instance.status()))
 
     async def _iceberg(self, topic):

@@ -115,7 +115,7 @@ async def test_a_new_instance_warms_up_and_a_standby_takes_over(kafka):
             await kafka.write(words)
             assert await kafka.counts(80) == dict.fromkeys(words, 2)
             stored = [
-                await one.call(lambda worker: [dict(store.items()) for store in worker.local_stores("counts").values()])
+                await one.call(lambda worker: [dict(store.items()) for store in worker.stores.local("counts").values()])
                 for one in (first, second)
             ]
             assert stored[0][0][0] | stored[1][0][0] == dict.fromkeys(words, 2)
@@ -134,7 +134,7 @@ async def test_a_standby_follows_a_source_topic_only_to_the_committed_offset(kaf
         return app
 
     def rows(worker):
-        return [dict(store.items()) for store in worker.local_stores("rows", include_stale=True).values()]
+        return [dict(store.items()) for store in worker.stores.local("rows", include_stale=True).values()]
 
     await kafka.write(["1"], keys=["committed"])
     async with table({}).start():
@@ -236,7 +236,7 @@ async def test_a_global_table_is_loaded_first_and_kept_up_to_date(kafka):
     app.global_table(names, "names", value=str)
 
     def size(worker):
-        return [len(list(store.items())) for store in worker.local_stores("names").values()]
+        return [len(list(store.items())) for store in worker.stores.local("names").values()]
 
     for restored in (500, 0):
         async with app.start() as instance:
@@ -265,7 +265,7 @@ async def test_a_global_table_keeps_the_newest_row_of_a_key_that_is_in_two_parti
     async def rows_on_start():
         async with app.start() as instance:
             await instance.wait_until_running()
-            (rows,) = await instance.call(lambda worker: dict(worker.local_stores("names")[0].items()))
+            (rows,) = await instance.call(lambda worker: dict(worker.stores.local("names")[0].items()))
             return rows
 
     for old, new in ((0, 1), (1, 0)):

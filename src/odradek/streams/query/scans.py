@@ -61,7 +61,7 @@ def read_page(worker: Worker, query: Query, partitions: Collection[int] | None) 
         raise InvalidQuery(f"{query.store} is a versioned store, so a query by time needs a key")
     if query.snapshot is not None:
         return _read_snapshots(worker, query, query.snapshot, partitions)
-    local = worker.visible_stores(query.store, include_stale=query.allows_stale)
+    local = worker.stores.visible(query.store, include_stale=query.allows_stale)
     if local is None:
         raise CommitPending(f"the store {query.store} is waiting for a commit; retry shortly")
     stores = {partition: store for partition, store in sorted(local.items()) if partitions is None or partition in partitions}
@@ -69,7 +69,7 @@ def read_page(worker: Worker, query: Query, partitions: Collection[int] | None) 
 
 
 def _read_snapshots(worker: Worker, query: Query, use: SnapshotUse, partitions: Collection[int] | None) -> Page:
-    wanted = {one: own for one, own in worker.local_snapshots(query.store).items() if partitions is None or one in partitions}
+    wanted = {one: own for one, own in worker.stores.snapshots(query.store).items() if partitions is None or one in partitions}
     spec = worker.topology.stores[query.store]
     try:
         with ExitStack() as stack:

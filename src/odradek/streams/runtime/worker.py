@@ -19,7 +19,6 @@ from odradek.client.connection.avoided_brokers import sharing_avoided_brokers
 from odradek.services.core.progress import PartPositions
 from odradek.services.upstream.table_watch import TableWatch
 from odradek.streams.assignment.task_id import TaskId
-from odradek.streams.backends.snapshots import Snapshots
 from odradek.streams.errors import MisplacedKey
 from odradek.streams.processors.pacer import Pacer
 from odradek.streams.processors.timestamps import BROKER_MAX_AHEAD_MS
@@ -67,8 +66,8 @@ from odradek.streams.runtime.task_set import TaskSet
 from odradek.streams.runtime.task_thread import TaskThread
 from odradek.streams.runtime.watermark_exchange import WatermarkExchange
 from odradek.streams.runtime.worker_input import WorkerInput
+from odradek.streams.runtime.worker_stores import WorkerStores
 from odradek.streams.settings import AT_LEAST_ONCE_REMEDY, GROUP_PROTOCOL, POLL_MS, TASK_TIMEOUT_MS, UNCAUGHT_RESPONSE
-from odradek.streams.stores.store import StateStore
 from odradek.streams.topology.topology import Topology
 
 log = logging.getLogger("odradek.streams")
@@ -118,6 +117,7 @@ class Worker:
         self._repartition_topics = {topic for part in self._subtopologies for topic in part.repartition_sources}
         self._cohort: CohortMember | None = None
         self._global_warnings: set[str] = set()
+        self.stores = WorkerStores(self._factory, lambda: self._tasks if self.has_started else None, self.request_commit)
         self._tasks: TaskSet
         self._restorer: ChangelogReader
         self._restoring: asyncio.Task[None]
@@ -572,39 +572,6 @@ class Worker:
         """The tasks of this worker, and the partitions of all instances with an endpoint."""
         return self._tasks.assignment if self.has_started else TaskAssignment()
 
-    def local_stores(self, name: str, *, include_stale: bool = False) -> dict[int, StateStore]:
-        """This worker's instances of a store, by partition; a global store is partition 0. They are valid only until the next `await`.
-
-        With `include_stale`, standbys and restoring tasks count too. A running task's store includes updates that are not committed.
-        """
-        if name in self._factory.global_stores:
-            return {0: self._factory.global_stores[name]}
-        states = self._tasks.states.items() if self.has_started else ()
-        usable = ((task_id, state) for task_id, state in states if task_id in self._tasks.running or (include_stale and state.is_open))
-        return {task_id.partition: state.core.stores[name] for task_id, state in usable if name in state.core.stores}
-
-    def visible_stores(self, name: str, *, include_stale: bool = False) -> dict[int, StateStore] | None:
-        """Like `local_stores`, for queries: with exactly-once, a store shows its last commit.
-
-        None means that the last commit is unreadable. The worker then commits immediately, and the caller retries.
-        """
-        stores = self.local_stores(name, include_stale=include_stale)
-        if not stores or name not in self._factory.isolated_stores:
-            return stores
-        is_readable = True
-        for task in self._tasks.running.values():
-            committed = task.state.committed_stores.get(name)
-            if committed is None:
-                continue
-            store = committed.for_query(task.committed_values, is_dirty=task.state.is_dirty)
-            if store is None:
-                is_readable = False
-            else:
-                stores[task.id.partition] = store
-        if not is_readable:
-            self.request_commit()
-        return stores if is_readable else None
-
     def open_commit(self) -> int | None:
         """The number of a commit that Kafka may have completed, although the stores do not show it yet."""
         return self._committer.open_commit if self.has_started else None
@@ -613,16 +580,6 @@ class Worker:
         """The values that the running tasks have committed with their offsets. The caller must not modify them."""
         tasks = self._tasks.running.values() if self.has_started else ()
         return {partition: task.committed_values for task in tasks for partition in task.partitions}
-
-    def mark_dirty(self, store: str) -> None:
-        """Make the next commit save what a caller has written to the backends of a store."""
-        for task in self._tasks.running.values():
-            task.state.is_dirty |= store in task.core.stores
-
-    def local_snapshots(self, store: str) -> dict[int, Snapshots]:
-        """The snapshots of the running tasks that have a store, by partition."""
-        running = self._tasks.running.values() if self.has_started else ()
-        return {task.id.partition: task.state.snapshots for task in running if task.state.snapshots and store in task.core.stores}
 
 
 def _warn_of_table(reason: str) -> None:

@@ -109,7 +109,7 @@ def test_refresh_waits_for_the_open_commit_of_any_server(broker, service, sql, t
     remaining_polls = []
 
     def open_commit(worker):
-        return remaining_polls.pop() if remaining_polls and worker.local_stores("rows") else None
+        return remaining_polls.pop() if remaining_polls and worker.stores.local("rows") else None
 
     def has_waited(client):
         remaining_polls[:] = [7] * 10

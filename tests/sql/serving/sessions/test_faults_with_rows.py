@@ -38,7 +38,7 @@ def partition_count(server):
     """The number of partitions that are in the server's own stores."""
     instances = [runner.running for runner in list(server.engine.queries.runners.values()) if runner.running]
     workers = [(worker, running) for running in instances for worker in running.instance.loop_workers(include_computing=True)]
-    return sum(len(worker.local_stores(running.query.table.store)) for worker, running in workers)
+    return sum(len(worker.stores.local(running.query.table.store)) for worker, running in workers)
 
 
 @pytest.mark.parametrize("bad_value", [0, "many"], ids=["expression", "record"])

@@ -33,10 +33,10 @@ def _build_step(worker: Worker, declared: set[str], of_key: str) -> bool:
     """The key's index is built when a query first needs it, so that other views do not pay for it."""
     spec = worker.topology.stores[ROWS]
     assert isinstance(spec, IndexedSpec)
-    for store in worker.local_stores(ROWS).values():
+    for store in worker.stores.local(ROWS).values():
         assert isinstance(store, IndexedStore)
         needs_key = of_key in spec.missed or of_key in store.indexes.progress
         if store.indexes.build(declared | {of_key} if needs_key else declared):
-            worker.mark_dirty(ROWS)
+            worker.stores.mark_dirty(ROWS)
             return True
     return False

@@ -270,7 +270,7 @@ class QueryRunner(Runner):
         """That is the server with the first compute task."""
         if not (self.running and self.is_active and self.view) or self.view.is_backfilling:
             return False
-        return any(await self.call_unless_busy(lambda worker: 0 in worker.local_stores(ROWS)))
+        return any(await self.call_unless_busy(lambda worker: 0 in worker.stores.local(ROWS)))
 
     async def recover(self, since_s: float) -> bool:
         """Return whether the query is active. If a run that started before `since_s` has failed, restart it first, without the delay."""

@@ -37,7 +37,7 @@ class LocalTable:
     def _stores(self, *, include_computing: bool = False) -> dict[int, KeyValueStore[Any, Any]]:
         stores: dict[int, Any] = {}
         for worker in self.instance.loop_workers(include_computing=include_computing):
-            stores |= worker.visible_stores(self._access.store) or {}
+            stores |= worker.stores.visible(self._access.store) or {}
         return stores if len(stores) == self._partition_count else {}
 
     def partitions(self, *, include_computing: bool = False) -> list[StorePartition]:
@@ -45,7 +45,7 @@ class LocalTable:
         snapshots: dict[int, Snapshots] = {}
         if self.has_snapshots:
             for worker in self.instance.loop_workers(include_computing=include_computing):
-                snapshots |= worker.local_snapshots(self._access.store)
+                snapshots |= worker.stores.snapshots(self._access.store)
             if len(snapshots) < self._partition_count:
                 return []
         stores = sorted(self._stores(include_computing=include_computing).items())

@@ -356,7 +356,7 @@ def _page_query(running: Running, settings: SqlSettings, index: IndexRead | None
 
 
 def _read_local(worker: Worker, name: str, partition: int, key: Row) -> tuple[Any, int] | None:
-    stores = worker.visible_stores(name) or {}
+    stores = worker.stores.visible(name) or {}
     store = stores.get(partition)
     if isinstance(store, IndexedStore):
         stored = store.synced().get(store.encode_key(key))
