@@ -20,8 +20,8 @@ from odradek.apply.api import apply
 from odradek.apply.errors import ApplyError
 from odradek.apply.options import Options, Target
 from odradek.apply.results import PlanResult
-from odradek.base.child_process import exit_immediately, on_parent_exit
 from odradek.base.errors import ExplainedError, OdradekError, described
+from odradek.base.process.child_process import exit_immediately, on_parent_exit
 from odradek.config.client.context_settings import BOOTSTRAP_SERVERS
 from odradek.net.http_client import HttpClient
 from odradek.services.cluster_role import ClusterRole

@@ -14,8 +14,8 @@ from odradek.base.decision import Decision
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.base.identifiers import Uuid, is_reserved_uuid, uuid_to_text
+from odradek.base.process.standstill import Standstill
 from odradek.base.quick_dataclass import dataclass
-from odradek.base.standstill import Standstill
 from odradek.config.resource_type import ResourceType
 from odradek.controller.leadership import Leadership
 from odradek.controller.shared_denials import check_new_broker

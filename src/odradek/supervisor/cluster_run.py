@@ -22,7 +22,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final, NoReturn, Protocol, assert_never, final
 
-from odradek.base.child_process import ChildProcess, describe_exit
+from odradek.base.process.child_process import ChildProcess, describe_exit
 from odradek.broker.main import SIGNAL_EXIT_CODE_BASE, STOP_SIGNALS
 from odradek.broker.supervision import Effect, NodeSupervision, SayEnded, SayServing, SayServingAgain, StartNode, StopNodes
 from odradek.supervisor.node_process import EXIT_FAILED, NodePlan, execute_planned_node, run_planned_node

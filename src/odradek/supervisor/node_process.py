@@ -15,9 +15,9 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final, NoReturn, final
 
-from odradek.base.child_process import on_parent_exit
 from odradek.base.errors import OdradekError
-from odradek.base.own_program import own_program
+from odradek.base.process.child_process import on_parent_exit
+from odradek.base.process.own_program import own_program
 from odradek.broker.main import serve
 from odradek.broker.metrics.address import MetricsAddress
 from odradek.broker.ready_report import ReadyReport

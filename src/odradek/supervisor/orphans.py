@@ -15,7 +15,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from odradek.base.child_process import exit_immediately, stop_gracefully
+from odradek.base.process.child_process import exit_immediately, stop_gracefully
 
 log = logging.getLogger("odradek.cli")
 

@@ -15,8 +15,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, Protocol, final
 
-from odradek.base.child_process import ChildProcess, describe_exit
-from odradek.base.own_program import own_program
+from odradek.base.process.child_process import ChildProcess, describe_exit
+from odradek.base.process.own_program import own_program
 from odradek.broker.supervision import restart_delays_ms
 from odradek.supervisor.announcement import Announcement, ServerReport
 from odradek.supervisor.ready_output import print_line

@@ -21,7 +21,7 @@ import uvicorn
 from starlette.types import ASGIApp
 
 from odradek.base.errors import StartRefused
-from odradek.base.periodic_collection import periodic_collection
+from odradek.base.process.periodic_collection import periodic_collection
 from odradek.net.loopback import EVERY_ADDRESS
 from odradek.net.port_overlap import reject_overlap
 from odradek.net.renewing_tls import server_context

@@ -17,7 +17,7 @@ from enum import Enum, IntEnum, auto
 from typing import Final, NoReturn, final
 
 from odradek.base.errors import Misuse, OdradekError, SettingError
-from odradek.base.stop_signals import stop_signals
+from odradek.base.process.stop_signals import stop_signals
 from odradek.client.processing.errors import ProcessingFailed
 from odradek.services.programs import prepare_to_run
 from odradek.worker.session import CLOSE_TIMEOUT_S, Session

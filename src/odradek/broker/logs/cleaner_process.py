@@ -13,8 +13,8 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import Final, final
 
-from odradek.base.child_process import ChildProcess, describe_exit
-from odradek.base.own_program import own_program
+from odradek.base.process.child_process import ChildProcess, describe_exit
+from odradek.base.process.own_program import own_program
 from odradek.broker.logs.cleaner_messages import CleanGroup, GroupCleaned, KeysRead, ReadKeys
 from odradek.broker.logs.cleaner_pace import CleanerEnded, CleanerPace, CleaningStopped
 from odradek.storage.cleaner.cleaning import CleanerMemory, cleaned_segment

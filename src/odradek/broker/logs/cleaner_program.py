@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import BinaryIO, Final, final
 
-from odradek.base.child_process import exit_immediately, on_parent_exit
-from odradek.base.own_program import become_helper
+from odradek.base.process.child_process import exit_immediately, on_parent_exit
+from odradek.base.process.own_program import become_helper
 from odradek.broker.logs.cleaner_messages import CleanGroup, GroupCleaned, KeysRead, ReadKeys
 from odradek.broker.logs.cleaner_pace import CleaningStopped
 from odradek.storage.cleaner.cleaning import Cleaning

@@ -16,7 +16,7 @@ from typing import Final, cast, final
 from odradek.base.clock import Clock
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
-from odradek.base.standstill import Standstill
+from odradek.base.process.standstill import Standstill
 from odradek.broker.quorum.controller_channel import ControllerDoor
 from odradek.broker.replicas.followers import Followers
 from odradek.broker.replicas.partition import Partition

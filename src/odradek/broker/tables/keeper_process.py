@@ -20,10 +20,10 @@ from importlib.util import find_spec
 from typing import TYPE_CHECKING, Final, final
 
 from odradek.base.backoff import Backoff, RestartDelays
-from odradek.base.child_process import ChildProcess, describe_exit
 from odradek.base.errors import SettingError
 from odradek.base.install_hint import install_command
-from odradek.base.own_program import own_program
+from odradek.base.process.child_process import ChildProcess, describe_exit
+from odradek.base.process.own_program import own_program
 from odradek.broker.background import Background
 from odradek.broker.tables.assignment import TablesByTopic, cluster_history, is_primary, tables_after
 from odradek.broker.tables.progress import TableProgress

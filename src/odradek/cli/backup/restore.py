@@ -31,9 +31,9 @@ from odradek.backup.restore import Restore
 from odradek.backup.restore_plan import RestorePlan, new_plan
 from odradek.backup.restored_metadata import image_checksum
 from odradek.backup.verification import listed_histories
-from odradek.base.allocator_tuning import keep_freed_memory
 from odradek.base.clock import SystemClock
 from odradek.base.errors import StorageFailure
+from odradek.base.process.allocator_tuning import keep_freed_memory
 from odradek.base.units import duration_text
 from odradek.buckets.bucket import Bucket
 from odradek.cli.backup.bucket_options import DAMAGE_HELP, add_bucket_arguments, backup_failures, bucket_of, folder_of

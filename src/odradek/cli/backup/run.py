@@ -23,9 +23,9 @@ from odradek.backup.metrics import families
 from odradek.backup.service import BackupService
 from odradek.backup.source import CLUSTER_ERRORS, Source, cluster_status
 from odradek.backup.writer import Settings, default_interval_ms
-from odradek.base.allocator_tuning import keep_freed_memory
 from odradek.base.path_checks import is_regular_file
-from odradek.base.periodic_collection import periodic_collection
+from odradek.base.process.allocator_tuning import keep_freed_memory
+from odradek.base.process.periodic_collection import periodic_collection
 from odradek.base.prometheus import at_hand
 from odradek.broker.metrics.endpoint import MetricsEndpoint
 from odradek.cli.backup.bucket_options import add_bucket_arguments, backup_failures, bucket_of, folder_of

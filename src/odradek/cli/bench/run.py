@@ -15,7 +15,7 @@ from dataclasses import asdict, replace
 from typing import Any, Final
 
 from odradek.base.errors import OdradekError
-from odradek.base.own_program import own_program
+from odradek.base.process.own_program import own_program
 from odradek.cli.bench.latencies import Latencies
 from odradek.cli.bench.work import Measured, Plan, measure
 from odradek.cli.common.chosen_cluster import failure_of

@@ -42,7 +42,7 @@ def add_run_arguments(parser: argparse.ArgumentParser, *, served: str, metavar: 
 
 def prepare_run(options: argparse.Namespace, app: Program, *, listener_setting: str, logger_name: str) -> None:
     """Apply `--listen` and `--quiet`. A program that has set up logging keeps its handlers."""
-    from odradek.base.child_process import on_parent_exit, stop_gracefully
+    from odradek.base.process.child_process import on_parent_exit, stop_gracefully
 
     # The child of `--reload` must not outlive it.
     on_parent_exit(stop_gracefully)

@@ -14,11 +14,11 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final, final
 
-from odradek.base.child_process import ChildProcess, describe_exit
 from odradek.base.install_hint import install_command
-from odradek.base.own_program import own_program
 from odradek.base.path_checks import is_directory, is_regular_file
-from odradek.base.stop_signals import stop_signals
+from odradek.base.process.child_process import ChildProcess, describe_exit
+from odradek.base.process.own_program import own_program
+from odradek.base.process.stop_signals import stop_signals
 from odradek.cli.common.program_import import import_root
 from odradek.cli.problems import CommandFailed, ExitCode
 

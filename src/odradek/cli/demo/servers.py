@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final, final
 
-from odradek.base.own_program import own_program
+from odradek.base.process.own_program import own_program
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.supervisor.address_table import address_table, psql_url
 from odradek.supervisor.client_listener import HOST_DEFAULT, PORT_DEFAULT

@@ -19,7 +19,7 @@ from typing import Final, final
 
 from odradek.base.errors import OdradekError
 from odradek.base.identifiers import TopicPartition
-from odradek.base.stop_signals import stop_signals
+from odradek.base.process.stop_signals import stop_signals
 from odradek.cli.common.chosen_cluster import settings_for
 from odradek.cli.common.cluster_command import CLIENT_ID, Report
 from odradek.cli.dlq.formats import printable, records_text

@@ -48,7 +48,7 @@ def run(options: argparse.Namespace) -> int:
 
 async def _mirror(plan: MirrorPlan, address: MetricsAddress | None) -> None:
     """Raises Fenced if another mirror process takes over a flow."""
-    from odradek.base.periodic_collection import periodic_collection
+    from odradek.base.process.periodic_collection import periodic_collection
     from odradek.base.prometheus import at_hand
     from odradek.broker.metrics.endpoint import MetricsEndpoint
     from odradek.mirror.metrics import families, problems

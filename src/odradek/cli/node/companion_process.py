@@ -19,9 +19,9 @@ from importlib import import_module
 from typing import Final
 from urllib.parse import urlsplit
 
-from odradek.base.child_process import on_parent_exit
 from odradek.base.errors import OdradekError
 from odradek.base.importing import without_collector
+from odradek.base.process.child_process import on_parent_exit
 from odradek.cli.common.chosen_cluster import choose_cluster, failure_of
 from odradek.cli.node.run import start_logging
 from odradek.cli.problems import CommandFailed, ExitCode, described

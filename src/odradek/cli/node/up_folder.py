@@ -7,8 +7,8 @@ import json
 import subprocess
 from collections.abc import Mapping
 
-from odradek.base.child_process import ChildProcess
-from odradek.base.own_program import own_program
+from odradek.base.process.child_process import ChildProcess
+from odradek.base.process.own_program import own_program
 from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.problems import CommandFailed, ExitCode
 

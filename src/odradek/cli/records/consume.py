@@ -13,10 +13,10 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from odradek.base.allocator_tuning import keep_freed_memory
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import InvalidInput
 from odradek.base.identifiers import TopicPartition
+from odradek.base.process.allocator_tuning import keep_freed_memory
 from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.chosen_cluster import add_bootstrap_arguments, settings_for
 from odradek.cli.common.cluster_registry import add_registry_argument

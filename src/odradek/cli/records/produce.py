@@ -11,8 +11,8 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from odradek.base.allocator_tuning import keep_freed_memory
 from odradek.base.errors import InvalidInput
+from odradek.base.process.allocator_tuning import keep_freed_memory
 from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.chosen_cluster import add_bootstrap_arguments, settings_for
 from odradek.cli.common.cluster_registry import URL, add_registry_argument, registry_settings

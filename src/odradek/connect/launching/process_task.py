@@ -22,7 +22,7 @@ from multiprocessing.connection import Connection
 from typing import Any, cast, final
 
 from odradek.base.identifiers import TopicPartition
-from odradek.base.own_program import become_helper
+from odradek.base.process.own_program import become_helper
 from odradek.base.structured_log import plain_message
 from odradek.connect.config_providers import ConfigProviders
 from odradek.connect.core.connector_settings import ConnectorSettings

@@ -18,7 +18,7 @@ from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Any, Final, TypeVar, final
 
-from odradek.base.child_process import ChildProcess, describe_exit
+from odradek.base.process.child_process import ChildProcess, describe_exit
 from odradek.connect.config_providers import ConfigProviders
 from odradek.connect.core.error_handling import FailedElsewhere
 from odradek.connect.launching.process_messages import Answer, Call, End, Line, MemoryLimit, Told

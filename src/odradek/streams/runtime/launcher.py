@@ -7,7 +7,7 @@ import gc
 from functools import partial
 from typing import Final
 
-from odradek.base.stop_signals import stop_signals
+from odradek.base.process.stop_signals import stop_signals
 from odradek.services.programs import prepare_to_run
 from odradek.streams.runtime.instance import CLOSE_TIMEOUT_S, Instance
 from odradek.streams.settings import NUM_STREAM_THREADS

@@ -16,8 +16,8 @@ from contextlib import suppress
 from itertools import count
 from typing import Any, Final, final
 
-from odradek.base.child_process import ChildProcess, describe_exit, exit_immediately, on_parent_exit
 from odradek.base.errors import OdradekError
+from odradek.base.process.child_process import ChildProcess, describe_exit, exit_immediately, on_parent_exit
 from odradek.streams.runtime.status import State
 from odradek.streams.runtime.worker_supervisor import WorkerSupervisor
 

@@ -11,9 +11,9 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import aclosing
 from typing import Final, TypeAlias, final
 
-from odradek.base.allocator_tuning import keep_freed_memory
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, TopicPartition
+from odradek.base.process.allocator_tuning import keep_freed_memory
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.offset_calls import ListOffsets
 from odradek.client.connection.requester import Deadline

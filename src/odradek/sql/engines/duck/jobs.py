@@ -19,7 +19,7 @@ from typing import Any, Final, NamedTuple, final
 
 import pyarrow as pa
 
-from odradek.base.child_process import ChildProcess
+from odradek.base.process.child_process import ChildProcess
 from odradek.sql.engines.duck import worker
 from odradek.sql.engines.duck.failures import JobFailed, OutOfMemory, failure_of
 from odradek.sql.engines.duck.worker import DatabaseOptions, packed, receive, send

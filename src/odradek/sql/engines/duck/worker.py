@@ -24,8 +24,8 @@ from typing import Any, Final, NamedTuple
 
 import msgpack
 
-from odradek.base.allocator_tuning import keep_freed_memory
-from odradek.base.child_process import on_parent_exit
+from odradek.base.process.allocator_tuning import keep_freed_memory
+from odradek.base.process.child_process import on_parent_exit
 
 # The first part of a result is small, so that it arrives early. Later parts grow.
 FIRST_PART_ROWS: Final = 4096

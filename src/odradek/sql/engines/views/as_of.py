@@ -13,7 +13,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from odradek.sql.engines.views.algebra import EQUALITIES, NULL, TRUE
-from odradek.sql.engines.views.clock_bounds import uses_clock
+from odradek.sql.engines.views.clock.clock_bounds import uses_clock
 from odradek.sql.engines.views.relations import (
     AsOfMatch,
     Call,

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple, final
 
-from odradek.sql.engines.views.clock_bounds import lookback_ms
+from odradek.sql.engines.views.clock.clock_bounds import lookback_ms
 from odradek.sql.engines.views.event_time.steps import RetentionStep
 from odradek.sql.engines.views.plan import AggregateStep, ClockStep, Flow, Input, JoinStep, ReadStep, Step, TileStep, TopStep, WindowStep
 from odradek.sql.engines.views.relations import Retention, Variable

@@ -13,7 +13,7 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from odradek.sql.engines.views.algebra import Algebra
-from odradek.sql.engines.views.clock_bounds import uses_clock
+from odradek.sql.engines.views.clock.clock_bounds import uses_clock
 from odradek.sql.engines.views.expiry import RETAINED
 from odradek.sql.engines.views.lowering import Lowering, RetentionOfChangingRows
 from odradek.sql.engines.views.relations import (

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Final, NamedTuple, final
 
 from odradek.sql.engines.views.algebra import EQUALITIES, Algebra
-from odradek.sql.engines.views.clock_tests import without_clock
+from odradek.sql.engines.views.clock.clock_tests import without_clock
 from odradek.sql.engines.views.event_time.analysis import TimeAnalysis
 from odradek.sql.engines.views.event_time.hopping import with_shared_windows
 from odradek.sql.engines.views.event_time.session_planning import WholeSessions, session_ends, whole_sessions

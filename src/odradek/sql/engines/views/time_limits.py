@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 from odradek.base.java.calendar import DAY_MS
 from odradek.sql.engines.views.algebra import Algebra
-from odradek.sql.engines.views.clock_bounds import slack_ms
+from odradek.sql.engines.views.clock.clock_bounds import slack_ms
 from odradek.sql.engines.views.event_time.hopping import LAST_WINDOW
 from odradek.sql.engines.views.event_time.lateness import UNITS_US
 from odradek.sql.engines.views.event_time.steps import FinalStep, RetentionStep, expiry_of

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from odradek.sql.engines.views import grouping
 from odradek.sql.engines.views.algebra import NULL, bigint
-from odradek.sql.engines.views.clock_bounds import uses_clock
+from odradek.sql.engines.views.clock.clock_bounds import uses_clock
 from odradek.sql.engines.views.relations import (
     Call,
     Frame,

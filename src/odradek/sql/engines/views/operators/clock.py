@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import Any, final
 
 from odradek.base.java.calendar import DAY_MS
-from odradek.sql.engines.views.clock_bounds import is_clock
+from odradek.sql.engines.views.clock.clock_bounds import is_clock
 from odradek.sql.engines.views.encoding import END, Change, consolidator, order_encoder, pack, row_decoder, tail_of, unpack, with_tail
 from odradek.sql.engines.views.operators.base import PAGE_ROWS, Operator, Resources, cost_of
 from odradek.sql.engines.views.plan import ClockStep

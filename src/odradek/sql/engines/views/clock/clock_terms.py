@@ -12,7 +12,7 @@ from decimal import Decimal
 from typing import Final
 
 from odradek.sql.engines.views.algebra import MIRRORED, Algebra
-from odradek.sql.engines.views.clock_bounds import uses_clock
+from odradek.sql.engines.views.clock.clock_bounds import uses_clock
 from odradek.sql.engines.views.relations import variables_in
 from odradek.sql.errors import SqlError
 from odradek.sql.language.binder.lowering import lowered

@@ -7,8 +7,8 @@ from functools import partial, reduce
 from typing import Final, final
 
 from odradek.sql.engines.views.algebra import MIRRORED, TRUE, Algebra
-from odradek.sql.engines.views.clock_bounds import is_clock, slack_ms, uses_clock
-from odradek.sql.engines.views.clock_terms import separated
+from odradek.sql.engines.views.clock.clock_bounds import is_clock, slack_ms, uses_clock
+from odradek.sql.engines.views.clock.clock_terms import separated
 from odradek.sql.engines.views.domains import is_exact, substituted
 from odradek.sql.engines.views.relations import (
     Aggregate,

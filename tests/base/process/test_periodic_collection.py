@@ -8,7 +8,7 @@ from itertools import count
 import pytest
 
 from odradek.base.clock import ManualClock
-from odradek.base.periodic_collection import INTERVAL_S_MIN, periodic_collection
+from odradek.base.process.periodic_collection import INTERVAL_S_MIN, periodic_collection
 from tests.simulator.machine.virtual_loop import run_in_virtual_time
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from odradek.base.own_program import own_program
+from odradek.base.process.own_program import own_program
 
 
 def test_file_in_the_working_directory_does_not_hide_a_module(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -6,11 +6,11 @@ import sys
 
 import pytest
 
-from odradek.base.child_process import ChildProcess, describe_exit
+from odradek.base.process.child_process import ChildProcess, describe_exit
 
 PARENT = """
 import os, sys, time
-from odradek.base.child_process import ChildProcess, exit_immediately, on_parent_exit
+from odradek.base.process.child_process import ChildProcess, exit_immediately, on_parent_exit
 
 def child():
     on_parent_exit(exit_immediately)

@@ -1,0 +1,1 @@
+"""This process and its children: starting, signals, memory and stalls."""

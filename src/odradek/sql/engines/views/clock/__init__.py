@@ -1,0 +1,1 @@
+"""Plans the conditions on NOW()."""
