@@ -5,7 +5,7 @@ import asyncio
 import psycopg
 import pytest
 
-from odradek.client import Admin, AdminClient
+from odradek.client import Admin, AdminClient, OperationTimedOut
 
 
 @pytest.mark.parametrize("new_rows", [[3], [3, 4]])
@@ -32,3 +32,15 @@ def test_query_during_the_commit_of_truncate_sees_only_the_new_rows(kafka, port,
     assert seen == [new_rows]
     assert run(f"SELECT n FROM {table} ORDER BY n") == new_rows
     assert table not in asyncio.run(group_ids())
+
+
+def test_old_rows_stay_hidden_if_their_deletion_fails(port, monkeypatch):
+    async def time_out(admin, offsets):
+        raise OperationTimedOut("no response")
+
+    with psycopg.connect(host="127.0.0.1", port=port, user="ada", dbname="standard", autocommit=True) as connection:
+        connection.execute("CREATE TABLE undeleted (n int); INSERT INTO undeleted VALUES (1), (2)")
+        monkeypatch.setattr(AdminClient, "delete_records", time_out)
+        with pytest.raises(psycopg.Error, match="may not have deleted the old ones"):
+            connection.execute("TRUNCATE undeleted; INSERT INTO undeleted VALUES (3)")
+        assert connection.execute("SELECT n FROM undeleted").fetchall() == [(3,)]

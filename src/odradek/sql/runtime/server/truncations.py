@@ -2,7 +2,8 @@
 
 Kafka cannot delete records in a transaction, so the old rows are deleted after the new ones are committed. To bridge that time, the
 transaction also commits the table's new start as the offset of a group. A query whose end offset includes the new rows starts there.
-The group is deleted after the records. If the server fails before that, the group keeps hiding the old rows until its offsets expire.
+The group is deleted after the records. If the server fails before that, the group keeps hiding the old rows, because Odradek's brokers keep
+offsets while their topic exists. No later server finishes the deletion: a mere reader of the topic may be allowed to commit such offsets.
 """
 
 from __future__ import annotations
