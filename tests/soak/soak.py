@@ -2,6 +2,8 @@
 
 The seed decides the events, but not their timing. The first part of a run has every kind of event, and kills every process. The rest
 restarts nothing, and memory, descriptors and files must level off in it. A failed run keeps its directory, with the log of each process.
+
+Each target of the pipeline must equal its source or report the gap.
 """
 
 import argparse

@@ -1,6 +1,8 @@
 """`python -m tests.simulator.elasticity.sweep`: crashes every party at every step of growing and shrinking, and reports the coverage.
 
 Each further sweep repeats the crash points with other settings, workloads, delays and kinds of crash.
+
+No committed record may be lost or duplicated, replicas must be equal, and no move may lower redundancy.
 """
 
 from __future__ import annotations

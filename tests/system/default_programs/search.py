@@ -1,6 +1,8 @@
 """Runs the comparison of programs with no options on many seeds.
 
 python -m tests.system.default_programs.search --first 1000 --seeds 200
+
+Each program must give the right result or raise. Only records that retention has deleted are excused.
 """
 
 import argparse

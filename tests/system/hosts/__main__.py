@@ -1,4 +1,9 @@
-"""Runs three nodes on separate network hosts under faults, and checks the records and the pauses. It needs root, iproute2 and nftables."""
+"""Runs three nodes on separate network hosts under faults, and checks the records and the pauses. It needs root, iproute2 and nftables.
+
+A fourth host runs the clients and services, at about 12 records per second and writer, while a seed orders faults of the network, power,
+disks and DNS. The run fails on a lost, duplicated or reordered record, a false alarm, or a pause of more than 3 s after the fencing.
+`make hosts NAT=1` puts the nodes behind NAT without hairpinning.
+"""
 
 import argparse
 import asyncio

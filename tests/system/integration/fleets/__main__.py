@@ -4,6 +4,9 @@
     make fleets SEED=37 COUNT=1                   one seed again
     make fleets SEED=37 COUNT=1 AGAINST=kafka     the same on Apache Kafka, to tell a client's fault from ours
 
+After each fault, every group must be stable and read all partitions within 90 s, and every job must be handled or in the DLQ.
+Sessions and record locks last 10 s.
+
 A seed repeats the plan, but not the exact timing, so a rare failure can need several runs. The logs of a failed round are kept.
 """
 

@@ -3,6 +3,10 @@
 A rejected query counts as a difference, unless `planning.DOCUMENTED_REJECTIONS` lists it.
 
 python -m tests.sql.engines.views.comparison [--mode simulated] [--cases generated] [--seeds 200] [--first SEED]
+
+Rows must be equal, except that the doubles of a query with an average, a variance or a quotient may differ by one part in 10**12, and
+decimal quotients by their rounding. The query is rewritten for DuckDB where its SQL differs: in windows, retention, time zones, the types
+of sums, and comparisons with NaN.
 """
 
 import argparse
