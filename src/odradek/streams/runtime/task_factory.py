@@ -6,14 +6,16 @@ from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from typing import final
 
-from odradek.client import TopicPartition
+from odradek.client import AdminClient, TopicPartition
 from odradek.streams.assignment.task_id import TaskId
 from odradek.streams.errors import FatalError, fail
 from odradek.streams.processors.node import TaskEnvironment
 from odradek.streams.processors.pacer import Pacer
 from odradek.streams.processors.task import Task
+from odradek.streams.processors.timestamps import BROKER_MAX_AHEAD_MS
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.error_handling import ErrorHandlers
+from odradek.streams.runtime.future_timestamps import checked_topics
 from odradek.streams.runtime.state.local_layout import LocalLayout
 from odradek.streams.runtime.state.state_directory import StateDirectory
 from odradek.streams.runtime.state.task_state import TaskState, database_kind
@@ -54,13 +56,20 @@ class TaskFactory:
         plan = WatermarkPlan(topology)
         self._depends_on_time = bool(plan.needed)
         self.watermarks = plan if plan.needed and not settings.follows_java else None
-        self.max_ahead_ms = settings[MAX_AHEAD_MS]
-        self.checked_topics: frozenset[str] = frozenset()
+        self._max_ahead_ms = settings[MAX_AHEAD_MS]
+        self._checked_topics: frozenset[str] = frozenset()
         self.on_future_input: Callable[[str | None], None] = lambda topic: None
         self._clients = clients
         self._directory = directory
         self._handlers = handlers
         self._pacer = pacer
+
+    async def limit_timestamps(self, admin: AdminClient) -> None:
+        """In later tasks, a record with a wrong timestamp fails at its source, where a handler can skip it before it advances time."""
+        if self._max_ahead_ms < 0:
+            sources = {topic for part in self.parts.values() for topic in part.source_topics}
+            self._checked_topics = await checked_topics(admin, sources)
+            self._max_ahead_ms = BROKER_MAX_AHEAD_MS
 
     def task_state(self, task_id: TaskId, partitions: Collection[TopicPartition]) -> TaskState:
         """The state of a task that reads these partitions. It is not open yet."""
@@ -103,8 +112,8 @@ class TaskFactory:
             on_serialization_error=self._handlers.production,
             settings=self._settings.given,
             follows_java=self._settings.follows_java,
-            max_ahead_ms=-1 if part.is_global else self.max_ahead_ms,
-            checked_topics=self.checked_topics,
+            max_ahead_ms=-1 if part.is_global else self._max_ahead_ms,
+            checked_topics=self._checked_topics,
             on_future_input=(lambda topic: None) if part.is_global else self.on_future_input,
             warns_of_future=self._depends_on_time and not part.is_global,
             defers_long_flushes=True,

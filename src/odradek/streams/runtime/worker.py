@@ -21,7 +21,6 @@ from odradek.services.upstream.table_watch import TableWatch
 from odradek.streams.assignment.task_id import TaskId
 from odradek.streams.errors import MisplacedKey
 from odradek.streams.processors.pacer import Pacer
-from odradek.streams.processors.timestamps import BROKER_MAX_AHEAD_MS
 from odradek.streams.runtime.background_tasks import BackgroundTasks, cancel_and_wait
 from odradek.streams.runtime.checks.access_check import check_topic_access
 from odradek.streams.runtime.checks.history_guard import HistoryGuard
@@ -36,7 +35,6 @@ from odradek.streams.runtime.commits.schedule import CommitSchedule
 from odradek.streams.runtime.commits.steps import CommitSteps
 from odradek.streams.runtime.current_task import CurrentTask
 from odradek.streams.runtime.error_handling import ErrorHandlers
-from odradek.streams.runtime.future_timestamps import checked_topics
 from odradek.streams.runtime.group.classic_membership import ClassicMembership
 from odradek.streams.runtime.group.membership import Membership, ShutdownRequested, TaskAssignment
 from odradek.streams.runtime.group.stall_guard import StallGuard
@@ -495,11 +493,8 @@ class Worker:
         await self._writer.reset(replaces_producer=self._needs_producer)
         self._needs_producer = False
         await self._committer.refresh_partition_counts()
-        if self._writer.limits_timestamps and self._factory.max_ahead_ms < 0:
-            # A record with a wrong timestamp now fails at its source, where a handler can skip it before it advances time.
-            sources = {topic for part in self._factory.parts.values() for topic in part.source_topics}
-            self._factory.checked_topics = await checked_topics(self._admin, sources)
-            self._factory.max_ahead_ms = BROKER_MAX_AHEAD_MS
+        if self._writer.limits_timestamps:
+            await self._factory.limit_timestamps(self._admin)
         self._needs_reset = False
         self._schedule.start_interval()
 
