@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 import re
 import sys
 from collections.abc import Callable
@@ -14,8 +15,10 @@ from weakref import WeakValueDictionary
 _AS_ZEROS: Final = bytes.maketrans(b"123456789.eE", b"0" * 12)
 _LONG_NUMBER: Final = b"0" * 17
 # Any shorter number with a smaller exponent is within the normal range of a double. The delimiter keeps most strings out.
-LARGE_EXPONENT: Final = r"[eE][+-]?[0-9]{3,}\s*[,}\]]"
+LARGE_EXPONENT: Final = r"[eE][+-]?[0-9]{3,}\s*(?:[,}\]]|$)"
 _LARGE_EXPONENT: Final = re.compile(LARGE_EXPONENT.encode())
+# PostgreSQL's numeric has this many digits.
+_EXPONENT_MAX: Final = 131_072
 # Most processes never have a LongNumber, and need not search their values for one.
 _ALIVE: Final[WeakValueDictionary[int, LongNumber]] = WeakValueDictionary()
 
@@ -37,7 +40,8 @@ class LongNumber(float):
 
 def _number(text: str) -> float:
     near = float(text)
-    if len(text) <= 16 or repr(near) == text or Decimal(repr(near)) == Decimal(text):
+    is_short = len(text) <= 16 and 0 < abs(near) < math.inf
+    if is_short or repr(near) == text or Decimal(repr(near)) == Decimal(text):
         return near
     return _long_number(near, text)
 
@@ -73,17 +77,20 @@ def has_long_number(value: Any) -> bool:
     return bool(replaced(value, str) != value)
 
 
-_DECODER: Final = json.JSONDecoder(parse_float=_number)
+def _bounded_number(text: str) -> float:
+    """Writing out the digits of 1e999999999 would exhaust the memory."""
+    exponent = text.lower().partition("e")[2]
+    if exponent and abs(int(exponent)) > _EXPONENT_MAX:
+        raise ValueError(f"a number has an exponent beyond {_EXPONENT_MAX}")
+    return _number(text)
+
+
+_DECODER: Final = json.JSONDecoder(parse_float=_bounded_number)
 
 
 def may_have_long_numbers(data: bytes) -> bool:
-    """Whether `loads` can differ from `json.loads`, which is faster."""
-    return data.translate(_AS_ZEROS).find(_LONG_NUMBER) >= 0
-
-
-def may_change_as_doubles(data: bytes) -> bool:
-    """Whether `double_or_long` can return a LongNumber for a number in this object or array."""
-    return may_have_long_numbers(data) or _LARGE_EXPONENT.search(data) is not None
+    """Whether `loads` can differ from `json.loads`, which is faster, and `double_or_long` can return a LongNumber."""
+    return data.translate(_AS_ZEROS).find(_LONG_NUMBER) >= 0 or _LARGE_EXPONENT.search(data) is not None
 
 
 def loads(data: bytes | str) -> Any:

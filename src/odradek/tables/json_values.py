@@ -52,7 +52,7 @@ def parsed_object(encoded: bytes) -> dict[str, object]:
     Raises:
         Misfit: the data is not a JSON object.
     """
-    parse_float = long_numbers.double_or_long if long_numbers.may_change_as_doubles(encoded) else None
+    parse_float = long_numbers.double_or_long if long_numbers.may_have_long_numbers(encoded) else None
     try:
         value = json.loads(encoded.decode(), parse_float=parse_float, parse_constant=_refuse_constant)
     except (ValueError, RecursionError) as error:

@@ -89,8 +89,8 @@ def _encoded(encode: Callable[[object], str], value: object) -> str:
 
 
 def with_quoted_floats(value: Any) -> Any:
-    """A copy in which NaN and the infinities are strings, as Kafka's JsonConverter writes them."""
-    if isinstance(value, float) and not math.isfinite(value):
+    """A copy in which NaN and the infinities are strings, as Kafka's JsonConverter writes them. A LongNumber keeps its digits."""
+    if isinstance(value, float) and not (math.isfinite(value) or isinstance(value, long_numbers.LongNumber)):
         return "NaN" if math.isnan(value) else "Infinity" if value > 0 else "-Infinity"
     if isinstance(value, dict):
         return {name: with_quoted_floats(one) for name, one in value.items()}

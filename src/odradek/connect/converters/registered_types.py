@@ -14,6 +14,7 @@ from collections.abc import Callable
 from decimal import Decimal
 from typing import Any, Final, NamedTuple, final
 
+from odradek.base.long_numbers import is_rounded_by_double
 from odradek.connect.converters.compatibility_waiver import AbandonedWaivers, waived_compatibility
 from odradek.connect.converters.json_text import reject_long_decimals
 from odradek.connect.data.errors import DataError
@@ -226,10 +227,9 @@ def _conversion(schema: Schema, registered_type: str) -> Callable[[Any], Any] | 
 
 
 def _exact_double(number: Decimal) -> float:
-    near = float(number)
-    if Decimal(repr(near)) != number:
+    if is_rounded_by_double(number):
         raise DataError(
             "the subject has a double for a decimal that a double would round: change the subject's compatibility level, "
-            "or allow rounding with numeric.mapping=best_fit_eager_double or the Cast transformation"
+            "or allow rounding with a Cast to float64, or in jdbc-source with numeric.mapping=best_fit_eager_double"
         )
-    return near
+    return float(number)

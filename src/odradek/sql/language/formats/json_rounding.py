@@ -6,7 +6,7 @@ import json
 from collections.abc import Iterator
 from typing import Any, Final
 
-from odradek.base.long_numbers import LongNumber, double_or_long, is_exact_double, may_change_as_doubles
+from odradek.base.long_numbers import LongNumber, double_or_long, is_exact_double, may_have_long_numbers
 from odradek.sql.language.types.sql_types import DOUBLE, ArrayType, MapType, SqlType, StructType
 
 # An integer of 16 digits can be rounded too.
@@ -16,7 +16,7 @@ _LONG_NUMBER: Final = b"0" * 16
 
 def rounded_path(data: bytes, sql_type: SqlType) -> str | None:
     """Return the path of the first such number in a valid document of this type."""
-    if _LONG_NUMBER not in data.translate(_AS_ZEROS) and not may_change_as_doubles(data):
+    if _LONG_NUMBER not in data.translate(_AS_ZEROS) and not may_have_long_numbers(data):
         return None
     try:
         return next(_rounded_paths(json.loads(data, parse_float=double_or_long), sql_type), None)
