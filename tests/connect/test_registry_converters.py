@@ -128,6 +128,8 @@ def test_protobuf_accepts_the_null_arrays_that_stand_for_no_column_value(registr
     envelope = struct_of({"before": NULLABLE_TAGS, "after": NULLABLE_TAGS}, name="shop.public.t.Envelope")
     delete, _ = gone_through(converter(PROTOBUF, registry), {"before": {"id": 1, "tags": None}, "after": None}, envelope)
     assert delete == {"before": {"id": 1, "tags": []}, "after": None}
+    unwrapped = struct_of({**NULLABLE_TAGS.by_name, "__deleted": STRING})
+    assert converter(PROTOBUF, registry).write("unwrapped", {"id": 1, "tags": None, "__deleted": "true"}, unwrapped, [])
     name = "io.debezium.connector.common.TransactionMetadataValue"
     transaction = struct_of({"data_collections": array_of(STRING, is_optional=True)}, name=name)
     assert converter(PROTOBUF, registry).write("transaction", {"data_collections": None}, transaction, [])

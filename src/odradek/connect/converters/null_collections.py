@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, TypeAlias
 
+from odradek.connect.data.deletes import DELETED
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.schema import Field, Schema
 
@@ -20,13 +21,14 @@ def null_collection_check(schema: Schema) -> NullCheck | None:
     # In Debezium's own records, such as the BEGIN of a transaction, a null array means an empty one.
     if name.startswith("io.debezium."):
         return None
-    # The `before` of a delete has null for each column that the database has not logged.
+    # The `before` of a delete has null for each column that the database has not logged, and so has an unwrapped delete.
     fields = [field for field in schema.fields if not (name.endswith(".Envelope") and field.name == "before")]
     checks = [check for check in map(_field_check, fields) if check is not None]
 
     def check_struct(struct: dict[str, Any]) -> None:
-        for check in checks:
-            check(struct)
+        if struct.get(DELETED) != "true":
+            for check in checks:
+                check(struct)
 
     return check_struct if checks else None
 

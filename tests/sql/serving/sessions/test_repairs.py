@@ -221,3 +221,12 @@ def test_standard_insert_query_fails_at_a_null_that_protobuf_would_lose(sql, bro
     sql.execute("INSERT INTO s VALUES (NULL)")
 
     assert "COALESCE" in error_of(sql, query_id, "cannot store NULL")
+
+
+def test_standard_query_fails_at_a_null_array_that_protobuf_would_make_empty(sql, broker):
+    sql.execute(f"CREATE STREAM s (tags ARRAY<INT>) WITH (KAFKA_TOPIC='{broker.create_topic()}', VALUE_FORMAT='JSON')")
+    sql.execute("SET 'ksql.dialect' = 'standard'")
+    query_id = create(sql, "CREATE STREAM tagged WITH (VALUE_FORMAT='PROTOBUF_NOSR') AS SELECT * FROM s EMIT CHANGES")
+    sql.execute("INSERT INTO s VALUES (NULL)")
+
+    assert "COALESCE" in error_of(sql, query_id, "cannot store NULL")

@@ -14,7 +14,7 @@ from odradek.sql.language.types.schema import Column
 from odradek.sql.language.types.sql_types import Row
 from odradek.sql.sqlstates import NULL_NOT_ALLOWED
 
-# The default with which an INSERT query has this check.
+# The default with which a persistent query has this check.
 PROTOBUF_NULLS: Final = "protobuf-nulls"
 _HINT: Final = (
     "Write another value, for example with COALESCE. "

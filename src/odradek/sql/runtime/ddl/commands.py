@@ -235,6 +235,7 @@ def _create_as(statement: CreateAsSelect, text: str, catalog: Catalog, facts: Fa
     if (old_sink := catalog.sources.get(name)) is not None:
         sink = replace(sink, skips_errors=old_sink.skips_errors, skipped=old_sink.skipped)
     plan = persistent_plan(result, sink)
+    _adopt_null_check(sink, facts)
     if name in plan.sources:
         raise SqlError(f"Source name '{name}' should not be referenced itself.")
     aggregates = [step for step in result.walk() if isinstance(step, Aggregate)]
@@ -265,6 +266,11 @@ def _create_as(statement: CreateAsSelect, text: str, catalog: Catalog, facts: Fa
         created=sink,
         notices=notices,
     )
+
+
+def _adopt_null_check(sink: Source, facts: Facts) -> None:
+    if may_lose_nulls(sink.key_format) or may_lose_nulls(sink.value_format):
+        facts.adopts(PROTOBUF_NULLS, applies=facts.dialect.is_standard)
 
 
 def _join_notices(plan: QueryPlan) -> tuple[str, ...]:
@@ -302,8 +308,7 @@ def _insert(statement: InsertSelect, text: str, catalog: Catalog, facts: Facts, 
     query_id = f"INSERTQUERY_{number}" if own_id is None else _checked_id(own_id.upper(), catalog)
     # The sink's TIMESTAMP property says how to read it. As in ksqlDB, it does not set the timestamps of inserted records.
     plan = persistent_plan(fitted_to(sink, plan_persistent(statement.query, name, catalog, facts)), replace(sink, timestamp=None))
-    if may_lose_nulls(sink.key_format) or may_lose_nulls(sink.value_format):
-        facts.adopts(PROTOBUF_NULLS, applies=facts.dialect.is_standard)
+    _adopt_null_check(sink, facts)
     query = PersistentQuery(query_id, "INSERT", text, plan.sources, name, plan)
     message = f"Created query with ID {query_id}"
     return Command(catalog, command_id("stream", name, "create"), message, start=query, notices=_join_notices(plan))
