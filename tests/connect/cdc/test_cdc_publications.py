@@ -1,6 +1,7 @@
 """The PostgreSQL source never makes an application's statement fail, and reports the changes that it cannot capture."""
 
 import random
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 
 import pg8000.dbapi
@@ -250,3 +251,22 @@ def test_concurrent_migrations_succeed_and_the_task_adds_the_table_that_the_trig
         polled(poll, lambda _: f"{shop.name}.u were not published for a while" in warnings_of(shop))
         shop.sql("DELETE FROM u")
         assert changes(shop, poll, 1) == [("d", {"id": 1})]
+
+
+def test_connector_gets_its_triggers_while_another_creates_their_schema(shop, server):
+    with closing(pg8000.dbapi.connect(server.user, "127.0.0.1", "postgres", server.port)) as other, ThreadPoolExecutor(1) as thread:
+        cursor = other.cursor()
+
+        def is_waited_for():
+            cursor.execute("SELECT count(*) FROM pg_locks WHERE NOT granted")
+            return cursor.fetchone()[0] > 0
+
+        def commit_when_waited_for():
+            wait_until(is_waited_for)
+            other.commit()
+
+        cursor.execute("CREATE SCHEMA odradek_cdc")
+        committed = thread.submit(commit_when_waited_for)
+        start(shop)
+        committed.result()
+    assert len(shop.sql("SELECT evtname FROM pg_event_trigger")) == 2

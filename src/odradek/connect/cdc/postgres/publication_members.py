@@ -88,7 +88,8 @@ class Members:
             raise ConnectError(f"the publication {pair.main} cannot be created: {reason_of(error)}. {self._creation_remedy()}") from error
         self.publish_generated_columns()
         try:
-            self._execute(pair.create_triggers())
+            # This locks no table, so it can wait for another connector without delaying the application.
+            self._execute(pair.create_triggers(), START_LOCK_WAIT_MS)
         except sqlalchemy.exc.DBAPIError as error:
             # Without the privilege, the task's checks do the triggers' work.
             if is_passing(error):
@@ -255,8 +256,8 @@ class Members:
             self._run(f"SET LOCAL lock_timeout = {LOCK_TIMEOUT_MS}")
             yield
 
-    def _execute(self, statements: Sequence[str]) -> None:
-        with self._transaction(LOCK_TIMEOUT_MS):
+    def _execute(self, statements: Sequence[str], lock_wait_ms: int = LOCK_TIMEOUT_MS) -> None:
+        with self._transaction(lock_wait_ms):
             for statement in statements:
                 self._run(without_placeholders(statement))
 

@@ -88,7 +88,8 @@ class PublicationPair:
         settings = f"SET search_path = pg_catalog, pg_temp SET lock_timeout = {LOCK_TIMEOUT_MS} SET jit = off"
         after, before = quoted(self.trigger), quoted(self._unlogged_trigger)
         return [
-            f"CREATE SCHEMA IF NOT EXISTS {SCHEMA}",
+            # IF NOT EXISTS fails if another connector creates the schema at the same time.
+            _block(f"CREATE SCHEMA IF NOT EXISTS {SCHEMA}; EXCEPTION WHEN unique_violation OR duplicate_schema THEN NULL;"),
             f"DROP FUNCTION IF EXISTS {self.function} CASCADE",
             f"CREATE FUNCTION {self.function} RETURNS event_trigger LANGUAGE plpgsql SECURITY DEFINER {settings} "
             f"AS {literal(self._trigger_body())}",
