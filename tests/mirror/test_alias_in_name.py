@@ -61,3 +61,11 @@ def test_copy_from_the_target_is_not_copied_back_after_its_original_was_deleted(
         clusters[0].create_topic(name)
 
     assert mirrored(flow(clusters)) == ({"plain"}, {})
+
+
+def test_named_topic_with_the_prefix_of_a_mirror_is_copied_unless_its_original_exists(clusters):
+    for name in ("west.own", "west.orders", "mm2-offsets.west.internal"):
+        clusters[0].create_topic(name)
+    clusters[1].create_topic("orders")
+
+    assert mirrored(replace(flow(clusters), topics=Choice(expressions("west.own,west.orders")))) == ({"west.own"}, {})

@@ -32,7 +32,9 @@ async def select_topics(flow: Flow, source_topics: Collection[str], target: Admi
     copies = await _error_codes(target, [naming.in_target(topic) for topic in with_alias])
     undecided = {topic for topic in with_alias if copies.get(naming.in_target(topic)) != ErrorCode.NONE}
     selection = Selection(selected - undecided, {})
-    originals = {topic: _original(naming, topic) for topic in undecided if not _has_route_from_target(naming, topic, source_topics)}
+    # Even if its original was deleted, a topic with a mirror's prefix counts as a copy, unless the flow names it.
+    doubtful = {topic for topic in undecided if flow.topics.names(topic) or not _has_route_from_target(naming, topic, source_topics)}
+    originals = {topic: _original(naming, topic) for topic in doubtful}
     codes = await _error_codes(target, set(originals.values()))
     for topic, original in originals.items():
         is_from_mirror = _is_mirrored_into_source(naming, topic.partition(naming.separator)[0], source_topics)
