@@ -6,6 +6,7 @@ import psycopg
 import pytest
 
 from odradek.client import Admin, AdminClient, OperationTimedOut
+from odradek.sql.engines.adhoc.topics import Topics
 
 
 @pytest.mark.parametrize("new_rows", [[3], [3, 4]])
@@ -44,3 +45,23 @@ def test_old_rows_stay_hidden_if_their_deletion_fails(port, monkeypatch):
         with pytest.raises(psycopg.Error, match="may not have deleted the old ones"):
             connection.execute("TRUNCATE undeleted; INSERT INTO undeleted VALUES (3)")
         assert connection.execute("SELECT n FROM undeleted").fetchall() == [(3,)]
+
+
+@pytest.mark.parametrize(("columns", "rows"), [("n", [(3,), (4,)]), ("sum(n)", [(7,)])])
+def test_query_starts_again_if_truncate_deletes_the_rows_that_it_was_about_to_read(port, monkeypatch, columns, rows):
+    table, fetches = f"overtaken_{len(rows)}", Topics.fetches
+
+    def run(text):
+        with psycopg.connect(host="127.0.0.1", port=port, user="ada", dbname="standard") as connection:
+            cursor = connection.execute(text)
+            return cursor.fetchall() if cursor.description else None
+
+    def truncate_and_fetch(*arguments):
+        monkeypatch.undo()
+        run(f"TRUNCATE {table}; INSERT INTO {table} VALUES (3), (4)")
+        return fetches(*arguments)
+
+    run(f"CREATE TABLE {table} (n int); INSERT INTO {table} VALUES (1), (2)")
+    monkeypatch.setattr(Topics, "fetches", truncate_and_fetch)
+
+    assert run(f"SELECT {columns} FROM {table}") == rows

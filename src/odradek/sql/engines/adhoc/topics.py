@@ -32,6 +32,7 @@ from odradek.sql.engines.adhoc.loop_bridge import LoopBridge
 from odradek.sql.engines.adhoc.raw_records import records_of, values_of
 from odradek.sql.engines.adhoc.run import Run
 from odradek.sql.errors import SqlError
+from odradek.sql.faults import IncompleteResult
 from odradek.sql.language.catalog.model import Source
 from odradek.sql.language.catalog.skips import short_topic_id
 
@@ -47,6 +48,10 @@ SAMPLE_RECORDS: Final = 2000
 SAMPLE_PARTITIONS_MAX: Final = 8
 _SAMPLE_FETCH_BYTES: Final = 256 << 10
 _NAME_LENGTH_MAX: Final = 249
+
+
+class RecordsDeleted(IncompleteResult):
+    """TRUNCATE or retention has deleted records since the query listed their offsets."""
 
 
 @final
@@ -100,6 +105,9 @@ class Topics:
     def forget(self, topic: str) -> None:
         """Let the next `ranges` have the topic's current offsets."""
         self._ranges.pop(topic, None)
+
+    def forget_all(self) -> None:
+        self._ranges.clear()
 
     def log_state(self, partition: TopicPartition) -> LogState | None:
         """Call this after `ranges`."""
@@ -235,7 +243,8 @@ class Topics:
         finally:
             for gap in plan.deleted:
                 detail = f"offsets {gap.offsets.first} to {gap.offsets.until - 1} of {gap.partition}"
-                run.check_fault(f"Records were deleted before the query could read them: {detail}. Run the query again.")
+                if run.rejects_faults:
+                    raise RecordsDeleted(f"Records were deleted before the query could read them: {detail}. Run the query again.")
                 run.report("Records that were deleted before the query could read them", detail, count=len(gap.offsets))
 
 

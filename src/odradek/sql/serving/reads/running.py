@@ -27,7 +27,7 @@ from odradek.sql.engines.adhoc.skipped_records import SkippedRecords
 from odradek.sql.engines.adhoc.sources import Source, UnknownSource
 from odradek.sql.engines.adhoc.topic_access import TopicGuard, TopicNames, find_topic
 from odradek.sql.engines.adhoc.topic_source import TopicSource
-from odradek.sql.engines.adhoc.topics import CurrentRanges, Topics
+from odradek.sql.engines.adhoc.topics import CurrentRanges, RecordsDeleted, Topics
 from odradek.sql.engines.columnar.space import CopySpace
 from odradek.sql.engines.duck.storage import rows_of
 from odradek.sql.engines.views.event_time.late_records import ViewLateness
@@ -54,7 +54,7 @@ from odradek.sql.serving.reads.shared_views import SharedResult, SharedViewSourc
 T = TypeVar("T")
 
 PROGRESS_INTERVAL_S: Final = 0.25
-# How often a query is planned again because the inferred columns of a topic have changed.
+# How often a query is planned again because the inferred columns of a topic have changed, or its records were deleted.
 RESTARTS_MAX: Final = 20
 # This much of a result is held back while inferred types may still change.
 HELD_ROWS: Final = 100_000
@@ -167,6 +167,7 @@ class _RunningQuery:
         self._error: Exception | None = None
         self._plan_count = 0
         self._is_arrow = False
+        self._has_sent_rows = False
 
     def interrupt(self) -> None:
         self._run.cancel()
@@ -232,6 +233,18 @@ class _RunningQuery:
             finally:
                 self._run.may_restart = False
 
+    def _rereading(self, work: Callable[[], T]) -> T:
+        """Start again at the current offsets if records were deleted, unless the client has seen rows or the columns could change."""
+        while True:
+            try:
+                return work()
+            except RecordsDeleted:
+                if self._has_sent_rows or self._topic_sources or self._plan_count > RESTARTS_MAX:
+                    raise
+                self._bridge.close()
+                self._topics.forget_all()
+                self.plan()
+
     def settle(self) -> tuple[Column, ...]:
         if any(source.is_provisional for source in self._topic_sources.values()):
             self._held = self._restarting(self._read_ahead)
@@ -240,7 +253,7 @@ class _RunningQuery:
     def look_ahead(self) -> list[str]:
         """Return the warnings after the start of the result. An error is kept for the reader of the rows."""
         try:
-            self._held = self._held or self._read_ahead()
+            self._held = self._held or self._rereading(self._read_ahead)
         except Exception as error:
             self._error = error
         return self._run.warnings()
@@ -260,9 +273,11 @@ class _RunningQuery:
     def _next_batch(self) -> Batch | None:
         if self._error is not None:
             raise self._error
-        table, columns = self._held.popleft() if self._held else next(self._tables, None), self._execution.columns
+        table = self._held.popleft() if self._held else self._rereading(lambda: next(self._tables, None))
         if table is None:
             return None
+        self._has_sent_rows |= len(table) > 0
+        columns = self._execution.columns
         if not self._is_arrow and len(table) > BATCH_ROWS:
             # The event loop encodes a whole batch of rows without a pause.
             self._held.appendleft(table.slice(BATCH_ROWS))
