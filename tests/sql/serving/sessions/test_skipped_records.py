@@ -24,12 +24,13 @@ class Platform:
     def __init__(self, broker, topic, sql):
         self.broker, self.topic, self.sql = broker, topic, sql
 
-    def send(self, *values, key=None, partition=0, age_ms=0):
+    def send(self, *values, key=None, partition=0, age_ms=0, now_ms=None):
         """A number is a click with that `n`."""
         with Producer(self.broker.bootstrap) as producer:
             for value in values:
                 data = value if isinstance(value, bytes) else json.dumps({"page": "/", "n": value})
-                producer.send(self.topic, data, key=key, partition=partition, timestamp_ms=time.time_ns() // 1_000_000 - age_ms)
+                timestamp_ms = (now_ms or time.time_ns() // 1_000_000) - age_ms
+                producer.send(self.topic, data, key=key, partition=partition, timestamp_ms=timestamp_ms)
 
     def declare(self, more=""):
         self.sql.execute(f"CREATE STREAM clicks (page text, n int) WITH (KAFKA_TOPIC = '{self.topic}', FORMAT = 'JSON'{more})")
@@ -390,8 +391,10 @@ def test_late_record_is_counted_and_listed_although_a_partition_is_idle(platform
     assert sorted(platform.read(listing)) == [(0,), (3,)]
 
     platform.sql.execute("SET 'watermark.idle.partition.ms' = '600000'")
-    platform.send(32, 64, partition=1)
-    platform.send(128)
+    # The old view would give a partition that is behind the time of the other. The new one would then wait until it is idle too.
+    now_ms = time.time_ns() // 1_000_000
+    platform.send(32, 64, partition=1, now_ms=now_ms)
+    platform.send(128, 256, now_ms=now_ms)
     platform.sql.execute(f"CREATE OR REPLACE MATERIALIZED VIEW sums AS {query}")
     assert {(1,), (2,), (16,)} <= set(platform.view("sums"))
 
