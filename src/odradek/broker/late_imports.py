@@ -29,6 +29,7 @@ OTHERS: Final = (
     "odradek.broker.coordinators.driver",
     "odradek.broker.coordinators.shard_runner",
     "odradek.broker.fetch.rejection",
+    "odradek.broker.handlers.acl_changes",
     "odradek.broker.handlers.delegation_tokens",
     "odradek.broker.handlers.guard",
     "odradek.broker.handlers.standby",
