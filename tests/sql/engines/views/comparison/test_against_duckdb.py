@@ -71,6 +71,7 @@ def test_a_forgotten_second_extreme_is_found_and_shrunk(monkeypatch):
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(900)
 def test_a_wrong_result_in_the_topic_is_found(monkeypatch):
     monkeypatch.setattr(Exchange, "doubt", lambda *_: None)
     found = (difference for seed in range(30) for difference in compare(generate(seed)[0], shuffled))
