@@ -239,8 +239,9 @@ def test_rejected_record_does_not_multiply_the_aborted_copies_of_others(link):
     assert asyncio.run(uncommitted_count()) <= 200
 
 
-def test_purged_repartition_topic_is_no_loss(link, caplog):
-    topic = f"{link.topic}-by-user-repartition"
+@pytest.mark.parametrize("suffix", ["by-user-repartition", "KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE-0000000014-topic"])
+def test_purged_repartition_topic_is_no_loss(link, caplog, suffix):
+    topic = f"{link.topic}-{suffix}"
     write(link.source, topic, "a")
     link.copy(1, topic)
     write(link.source, topic, "b", "c")

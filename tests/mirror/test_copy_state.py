@@ -68,6 +68,7 @@ COMMANDS = "_confluent-ksql-default__command_topic"
         ("east._schemas", {"schema-registry": "sr"}, {}, None),
         ("connect-offsets", {"workers": "connect"}, {}, CONNECT),
         ("my-shop-totals-changelog", {"my-shop": "consumer"}, {}, STREAMS),
+        ("my-shop-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE-0000000014-topic", {"my-shop": "consumer"}, {}, STREAMS),
         ("my-shop-totals-changelog", {"shop": "consumer"}, {}, None),
         ("orders-changelog", {"orders": "consumer"}, {}, None),
         (COMMANDS, {}, {}, None),

@@ -24,6 +24,7 @@ from typing import Final, NamedTuple, Self, final
 
 from odradek.base.backoff import Backoff
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition, uuid_to_text
+from odradek.base.streams_topics import is_repartition_topic
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
@@ -40,7 +41,6 @@ from odradek.mirror.core.copy_state import CopyState
 from odradek.mirror.core.flow import Flow
 from odradek.mirror.core.origin import Origin
 from odradek.mirror.core.progress import Progress
-from odradek.mirror.core.service_state import REPARTITION_SUFFIX
 from odradek.mirror.metrics import FlowMetrics
 from odradek.mirror.reading import topic_id_of
 from odradek.mirror.screening import Screening
@@ -411,7 +411,7 @@ class Copying:
         for one, start in list(gaps.items()):
             first = self.origins[one].next_new(self._read_to[one]) if one in self.origins else self._read_to[one]
             # Streams deletes the records of a repartition topic as soon as it has processed them.
-            if first < start and not one.topic.endswith(REPARTITION_SUFFIX):
+            if first < start and not is_repartition_topic(one.topic):
                 details = {"flow": str(self._flow), "topic": one.topic, "partition": one.partition, "first": first, "last": start - 1}
                 self._metrics.missed[one.topic] += start - first
                 if not self._flow.skips_deleted_records:

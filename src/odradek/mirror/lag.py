@@ -13,6 +13,7 @@ from typing import Final, final
 
 from odradek.base.clock_steps import CLOCK_DIFFERENCE_MS_MAX
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, TopicPartition
+from odradek.base.streams_topics import is_repartition_topic
 from odradek.client.admin.admin import Admin
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.consumer.partition_reader import PartitionReader
@@ -23,7 +24,6 @@ from odradek.mirror.copy_checks import Condition, CopyEnds, StoredCopies, copies
 from odradek.mirror.core.copy_state import CopyState
 from odradek.mirror.core.flow import Flow
 from odradek.mirror.core.origin import Origin
-from odradek.mirror.core.service_state import REPARTITION_SUFFIX
 from odradek.mirror.reading import topic_id_of
 from odradek.mirror.screening import Screening
 from odradek.mirror.topic_keeping import REPLACES_TIMESTAMPS, TIMESTAMP_TYPE
@@ -125,7 +125,7 @@ async def topic_lags(flow: Flow, now_ms: int) -> list[TopicLag]:
 
 def _gap_problem(flow: Flow, partition: TopicPartition, next_offset: int | None, log_start: int, origin: Origin | None) -> str:
     """Why the partition is stopped, if the source has deleted its next records."""
-    if flow.skips_deleted_records or next_offset is None or partition.topic.endswith(REPARTITION_SUFFIX):
+    if flow.skips_deleted_records or next_offset is None or is_repartition_topic(partition.topic):
         return ""
     first = next_offset if origin is None else origin.next_new(next_offset)
     if first >= log_start:

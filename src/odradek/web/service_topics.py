@@ -24,6 +24,7 @@ from dataclasses import replace
 from typing import Final, final
 
 from odradek.base.identifiers import TopicPartition
+from odradek.base.streams_topics import STREAMS_TOPIC_SUFFIX
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.config_calls import Resource
 from odradek.client.connection.core.cluster import NO_LEADER, Cluster, TopicDescription
@@ -64,8 +65,8 @@ _USUAL_NAMES: Final[tuple[tuple[re.Pattern[str], str, Mapping[str, str], int | N
     (re.compile(r"mm2-(offsets|copied-offsets|configs|status)\..+\.internal"), "a mirror", COMPACTED, None),
 )
 _INTERNAL_NAME: Final = re.compile(
-    r"""_.*
-    | .*-(changelog|repartition|subscription-(registration|response)(-\d+)?-topic)  # Streams
+    rf"""_.*
+    | .*{STREAMS_TOPIC_SUFFIX}
     | (.*\.)?heartbeats | mm2.*internal | .*checkpoints.internal  # the mirror
     | .*ksql_processing_log""",
     re.IGNORECASE | re.VERBOSE,

@@ -11,6 +11,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Final, final
 
+from odradek.base.streams_topics import STREAMS_TOPIC_SUFFIX
 from odradek.mirror.core.copy_state import CopyState
 
 REGISTRY: Final = "a schema registry"
@@ -18,13 +19,12 @@ CONNECT: Final = "Kafka Connect"
 SQL: Final = "a SQL server"
 STREAMS: Final = "a Streams application"
 COMMAND_TOPIC_SUFFIX: Final = "_command_topic"
-REPARTITION_SUFFIX: Final = "-repartition"
 
 _SERVICE_BY_NAME: Final = (
     (re.compile("_schemas"), REGISTRY),
     (re.compile("connect-(configs|offsets|status|statuses)"), CONNECT),
     (re.compile("_confluent-ksql-.*"), SQL),
-    (re.compile(r".+-.+-(changelog|repartition|subscription-(registration|response)(-\d+)?-topic)"), STREAMS),
+    (re.compile(f".+-.+{STREAMS_TOPIC_SUFFIX}"), STREAMS),
 )
 # The keys by which a topic with any other name is recognized.
 _SERVICE_BY_KEY: Final = (

@@ -6,6 +6,8 @@ import re
 from collections.abc import Container
 from typing import Final
 
+from odradek.base.streams_topics import STREAMS_TOPIC_SUFFIX
+
 _PLATFORM_NAME: Final = re.compile(
     r"""_.*
     | (.*[-._])?connect[-._](cluster-)?(configs?|offsets?|status|statuses)
@@ -13,7 +15,7 @@ _PLATFORM_NAME: Final = re.compile(
     | .*ksql_processing_log""",
     re.VERBOSE,
 )
-_STATE_SUFFIX: Final = re.compile(r"-(?:changelog|repartition|subscription-(?:registration|response)(?:-\d+)?-topic)$", re.IGNORECASE)
+_STATE_SUFFIX: Final = re.compile(f"{STREAMS_TOPIC_SUFFIX}$", re.IGNORECASE)
 
 
 def is_platform_topic(name: str, group_ids: Container[str]) -> bool:

@@ -293,6 +293,20 @@ def test_queries_adopt_a_partitioner_and_keep_their_state_when_another_appears(b
     assert_keyed_results(sql, 100, 101)
 
 
+def test_foreign_key_join_owns_its_subscription_topics(broker, sql):
+    def subscription_topics():
+        return [name for (name, *_) in sql.execute("SHOW ALL TOPICS") if "_REFERRING_" in name and "SUBSCRIPTION" in name]
+
+    declare(broker, sql, "TABLE", "a", keyed(1, 1_000))
+    declare(broker, sql, "TABLE", "b", [("b", 0, 1_000)])
+    sql.execute(f"{KSQLDB}; CREATE TABLE referring AS {KEYED_QUERIES['referenced']}; SET 'ksql.dialect' = 'standard'")
+
+    assert rows(sql, "SELECT id, n FROM referring") == [("b", 1)]
+    assert len(subscription_topics()) >= 2
+    sql.execute("DROP TABLE referring")
+    eventually(subscription_topics, [])
+
+
 def test_late_rows_of_another_partitioner_leave_the_result_of_the_select(broker, sql):
     topic = declare(broker, sql, "TABLE", "a", keyed(1, 2_000) + keyed(None, 3_000)[:10])
     sql.execute(f"{CATCH_UP}; CREATE TABLE copied AS {KEYED_QUERIES['copied']}")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import re
 import shutil
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable
 from contextlib import suppress
@@ -14,6 +15,7 @@ from typing import Any, Final, final
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import OdradekError
 from odradek.base.path_checks import path_exists
+from odradek.base.streams_topics import STREAMS_TOPIC_SUFFIX
 from odradek.changes.view_status import ViewCondition, reason_of
 from odradek.sql.engines.streaming.ordered_join import has_joined, has_ordered_join
 from odradek.sql.engines.streaming.preloading import awaited_tables
@@ -57,7 +59,7 @@ from odradek.streams.topology.realignment import realigned_labels
 
 log = logging.getLogger("odradek.sql")
 
-_INTERNAL_SUFFIXES: Final = ("-changelog", "-repartition", "-subscription-registration-topic", "-subscription-response-topic")
+_INTERNAL_TOPIC: Final = re.compile(f".+{STREAMS_TOPIC_SUFFIX}")
 # The other servers must leave a terminated query's group before its topics go. A dead member expires after `session.timeout.ms`.
 _CLEANUP_S: Final = 120.0
 _POLL_S: Final = 0.05
@@ -510,7 +512,7 @@ class PersistentQueries:
         others = (one.application_id for one in state.deployments.values())
         longer = tuple(f"{other}-" for other in others if other.startswith(f"{application_id}-"))
         own = (name for name in names if name.startswith(f"{application_id}-") and not name.startswith(longer))
-        return [name for name in own if name.endswith(_INTERNAL_SUFFIXES)]
+        return [name for name in own if _INTERNAL_TOPIC.fullmatch(name)]
 
     def _collect_garbage(self) -> None:
         """A query's tasks and caches form cycles, and a server's collector may have frozen them.
