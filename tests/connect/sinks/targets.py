@@ -36,7 +36,11 @@ class ClickHouse(Target):
         columns = []
         for name, kind in kinds.items():
             declared = CLICKHOUSE_TYPES.get(kind, "Array(Nullable(String))" if kind.endswith("[]") else "String")
-            columns.append(f"{name} {declared}" if name in ("id", "tag") or "Array" in declared else f"{name} Nullable({declared})")
+            if "Array" in declared:
+                # An array cannot be null, so the sink needs a default for it.
+                columns.append(f"{name} {declared} DEFAULT []")
+            else:
+                columns.append(f"{name} {declared}" if name in ("id", "tag") else f"{name} Nullable({declared})")
         engine = "ReplacingMergeTree(version, is_deleted) ORDER BY (tag, id)"
         self._run(f"CREATE TABLE {table} ({', '.join(columns)}, version UInt64, is_deleted UInt8) ENGINE = {engine}")
         self.config = {"connector.class": "clickhouse-sink", "hostname": "127.0.0.1", "port": str(urlsplit(url).port), "ssl": "false"}
