@@ -11,12 +11,12 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 from typing import Final
 
-from odradek.base.streams_topics import STREAMS_TOPIC_SUFFIX
 from odradek.cli.problems import CommandFailed
 
-_INTERNAL: Final = re.compile(f".+{STREAMS_TOPIC_SUFFIX}")
+_SUFFIX: Final = r"-(?:changelog|repartition|subscription-(?:registration|response)-topic)"
+_INTERNAL: Final = re.compile(rf".+{_SUFFIX}|.+-SUBSCRIPTION-(?:REGISTRATION|RESPONSE)-[0-9]{{10}}-topic")
 # What follows the application id cannot be the rest of a longer id: it is a generated name, or a name without a hyphen.
-_UNAMBIGUOUS: Final = re.compile(rf"(?:KSTREAM|KTABLE|COGROUPKSTREAM)-.+|[^-]+{STREAMS_TOPIC_SUFFIX}")
+_UNAMBIGUOUS: Final = re.compile(rf"(?:KSTREAM|KTABLE|COGROUPKSTREAM)-.+|[^-]+{_SUFFIX}")
 # Users also give such names to their own topics. If the topology does not use one, the name alone is no reason to delete it.
 _NAMED_CHANGELOG: Final = re.compile(r"[^-]+-changelog")
 
