@@ -17,6 +17,9 @@ _LONG_NUMBER: Final = b"0" * 17
 # Any shorter number with a smaller exponent is within the normal range of a double. The delimiter keeps most strings out.
 LARGE_EXPONENT: Final = r"[eE][+-]?[0-9]{3,}\s*(?:[,}\]]|$)"
 _LARGE_EXPONENT: Final = re.compile(LARGE_EXPONENT.encode())
+# Every match of that expression has this shape, which is much faster to search for.
+_AS_EXPONENT: Final = bytes.maketrans(b"E123456789+-", b"e" + b"0" * 11)
+_EXPONENT_SHAPE: Final = b"e000"
 # PostgreSQL's numeric has this many digits.
 _EXPONENT_MAX: Final = 131_072
 # Most processes never have a LongNumber, and need not search their values for one.
@@ -88,9 +91,16 @@ def _bounded_number(text: str) -> float:
 _DECODER: Final = json.JSONDecoder(parse_float=_bounded_number)
 
 
+def may_have_many_digits(data: bytes) -> bool:
+    """Whether a number can have more digits than a float holds."""
+    return data.translate(_AS_ZEROS).find(_LONG_NUMBER) >= 0
+
+
 def may_have_long_numbers(data: bytes) -> bool:
     """Whether `loads` can differ from `json.loads`, which is faster, and `double_or_long` can return a LongNumber."""
-    return data.translate(_AS_ZEROS).find(_LONG_NUMBER) >= 0 or _LARGE_EXPONENT.search(data) is not None
+    if may_have_many_digits(data):
+        return True
+    return data.translate(_AS_EXPONENT).find(_EXPONENT_SHAPE) >= 0 and _LARGE_EXPONENT.search(data) is not None
 
 
 def loads(data: bytes | str) -> Any:

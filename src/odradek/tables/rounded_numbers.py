@@ -9,7 +9,7 @@ from typing import Final
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from odradek.base.long_numbers import LARGE_EXPONENT, LongNumber, double_or_long, may_have_long_numbers
+from odradek.base.long_numbers import LARGE_EXPONENT, LongNumber, double_or_long, may_have_many_digits
 
 # From here on, a double cannot hold every integer.
 EXACT_DOUBLE_LIMIT: Final = float(1 << 53)
@@ -27,7 +27,7 @@ def has_rounded_numbers(documents: pa.Array) -> bool:
     if pc.any(pc.match_substring_regex(present, LARGE_EXPONENT)).as_py():
         return True
     joined = pc.binary_join(pa.ListArray.from_arrays(pa.array([0, len(present)], pa.int32()), present), b" ")[0].as_py()
-    if not may_have_long_numbers(joined):
+    if not may_have_many_digits(joined):
         return False
     texts = pa.array(_LONG_NUMBER.findall(joined), pa.binary()).cast(pa.string())
     texts = texts.filter(pc.match_substring_regex(texts, _FRACTION_OR_EXPONENT))
