@@ -266,9 +266,11 @@ def test_nothing_is_overwritten():
         await back_up(site, deleting=False)
         with pytest.raises(BackupError, match=r"exists.*--as"):
             await restore(site)
-        for names in ({"topic": "__consumer_offsets", "target": "copy"}, {"target": "_schemas"}, {"target": "app-totals-changelog"}):
+        with pytest.raises(BackupError, match="internal topic"):
+            await restore(site, topic="__consumer_offsets", target="copy")
+        for target in ("_schemas", "app-totals-changelog", "app-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE-0000000014-topic"):
             with pytest.raises(BackupError, match="internal topic"):
-                await restore(site, **names)
+                await restore(site, target=target)
         await restore(site, target="old", is_dry_run=True)
         assert await topic_names(site) == {"orders"}
 

@@ -9,6 +9,10 @@ STREAMS_TOPIC_SUFFIX: Final = (
 )
 
 
+def is_streams_topic(name: str) -> bool:
+    return re.fullmatch(f".+{STREAMS_TOPIC_SUFFIX}", name) is not None
+
+
 def is_repartition_topic(name: str) -> bool:
     """Those of a foreign-key join count too."""
-    return re.fullmatch(f".+{STREAMS_TOPIC_SUFFIX}", name) is not None and not name.endswith("-changelog")
+    return is_streams_topic(name) and not name.endswith("-changelog")

@@ -29,6 +29,7 @@ from odradek.backup.topic.points import Point, Points
 from odradek.backup.topic.survey import PartitionSurvey, SchemaSurvey
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import Uuid
+from odradek.base.streams_topics import is_streams_topic
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.client.connection.core.cluster import TopicDescription
@@ -48,7 +49,6 @@ MERGED_BYTES_MIN: Final = 4 << 10
 MERGED_BYTES_MAX: Final = 256 << 10
 # A batch that is compressed again, or converted from an old format, can grow.
 REENCODED_RATIO_MAX: Final = 2
-_STREAMS_SUFFIXES: Final = ("-changelog", "-repartition")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -197,7 +197,7 @@ class TopicRestore:
                 raise BackupError(f'"{name}" is an internal topic, which is restored only with the whole cluster')
         usage = Usage()
         await add_guesses(usage, self._admin, [target])
-        if usage.protection(target) is not None or target.endswith(_STREAMS_SUFFIXES):
+        if usage.protection(target) is not None or is_streams_topic(target):
             raise BackupError(
                 f'"{target}" is the internal topic of a service or an application, and would not match the rest of its state. '
                 "Restore the whole cluster, or choose another name with --as to read its records"
