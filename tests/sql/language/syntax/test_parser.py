@@ -2,7 +2,7 @@ from decimal import Decimal
 
 import pytest
 
-from odradek.sql.errors import LimitExceeded, SqlError
+from odradek.sql.errors import LimitExceeded, NotSupported, SqlError
 from odradek.sql.language.syntax import statements as s
 from odradek.sql.language.syntax.formatting import format_expression, format_statement
 from odradek.sql.language.syntax.parser import ends_with_semicolon, parse, parse_expression, parse_statement, parse_type, split_statements
@@ -107,6 +107,12 @@ def test_errors_point_at_the_token_and_suggest_a_word():
 def test_oversized_statements_are_rejected(text):
     with pytest.raises(LimitExceeded):
         parse(text)
+
+
+@pytest.mark.parametrize("query", ["SELECT 1, 2 FROM s", "(SELECT 1, 2 FROM s)", "WITH w AS (SELECT 1, 2) SELECT * FROM w"])
+def test_insert_of_a_query_with_a_list_of_columns_names_the_remedy(query):
+    with pytest.raises(NotSupported, match=r"a list of columns\.\nOmit the list"):
+        parse_statement(f"INSERT INTO t (a, b) {query};")
 
 
 def test_long_conditions_are_allowed():

@@ -309,11 +309,17 @@ class StatementParser:
         cursor.expect("INTO")
         position, name = cursor.position, self._source_name()
         properties = self._properties()
-        if properties or cursor.at("SELECT") or cursor.at("WITH") or cursor.at("(", "SELECT"):
+        if properties or self._at_query():
             return ast.InsertSelect(name, self._queries.query(), properties, position=position)
-        columns = self._column_names()
+        columns_position, columns = cursor.position, self._column_names()
+        if self._at_query():
+            hint = "Omit the list, and give the query's columns those names with AS. To fill a table once, use CREATE TABLE AS."
+            raise NotSupported("INSERT INTO ... SELECT does not support a list of columns.", columns_position, hint)
         cursor.expect("VALUES")
         return ast.InsertValues(name, columns, cursor.separated(self._values), position=position)
+
+    def _at_query(self) -> bool:
+        return self._cursor.at("SELECT") or self._cursor.at("WITH") or self._cursor.at("(", "SELECT")
 
     def _column_names(self) -> tuple[str, ...]:
         return self._cursor.enclosed(self._cursor.name) if self._cursor.at("(") else ()
