@@ -4,6 +4,7 @@ import json
 import os
 import runpy
 import subprocess
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from itertools import count
@@ -159,7 +160,9 @@ def test_dbt_grants_follow_their_model(port, tmp_path, materialized):
         # Also in PostgreSQL, dbt revokes nothing on a materialized view that it keeps.
         rebuild = ["--full-refresh"] if materialized == "materialized_view" and not readers else []
         environment = os.environ | {"PGOPTIONS": "-c ksql.output.topic.name.prefix=shop-", "PYTHONPATH": str(dbt.parents[1])}
-        built = subprocess.run([dbt, "build", *rebuild], cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
+        # The script's first line names the Python of whichever checkout filled the cache.
+        command = [sys.executable, dbt, "build", *rebuild]
+        built = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
         assert built.returncode == 0, built.stdout + built.stderr
         if readers:
             assert rows(port, "sam", f"SELECT n FROM {model}") == [(1,)]
