@@ -20,6 +20,8 @@ platform = test_real_databases.platform
 
 QUERY_COUNT = int(os.environ.get("ODRADEK_TYPE_QUERIES", "1000" if HAS_SLOW_TESTS else "60"))
 QUERIES_PER_VIEW = 15
+# A query reads its source up to seven times, so it grows exponentially with the depth of its views. Each round starts from the tables.
+QUERIES_PER_ROUND = 125
 
 
 @pytest.mark.timeout(1_800)
@@ -58,10 +60,13 @@ def test_generated_queries_and_views_have_the_same_types(platform, is_home):
     ):
         # docs/reference/sql-standard.md lists the base types of domains.
         domain_arrays = {oid for (oid,) in theirs.execute("SELECT typarray::int FROM pg_type WHERE typname = ANY (%s)", [list(DOMAINS)])}
-        for table in generator.relations:
+        tables = list(generator.relations)
+        for table in tables:
             assert compare(f"SELECT * FROM {table.name}")
             compare_catalog(table.name)
         for number in range(QUERY_COUNT):
+            if number % QUERIES_PER_ROUND == 0:
+                generator.relations = list(tables)
             query, columns = generator.query()
             if not compare(query) or number % QUERIES_PER_VIEW:
                 continue
