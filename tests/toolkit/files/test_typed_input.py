@@ -40,10 +40,30 @@ def test_header_can_start_with_a_number_sign(first):
     assert read(f"{first},name\n1,a\n") == ([{first: "1", "name": "a"}], [])
 
 
-@pytest.mark.parametrize("text", ["a,b\nx,1,2\ny,3,4\n", "name\nSmith, John\nDoe, Jane\n"])
+@pytest.mark.parametrize("text", ["a,b\nx,1,2\ny,3,4\n", "name,city\nann,rome,it\nbob,oslo,no\n", "name\nSmith, John\nDoe, Jane\n"])
 def test_malformed_row_is_not_taken_for_the_header(text):
     with pytest.raises(InvalidInput, match="line 2"):
         read(text)
+
+
+@pytest.mark.parametrize("above", ["Customers\n", "Customers, May\n", "Customers,May,\n", "Month,May\n\n", "# a,b\n"])
+def test_title_above_rows_of_text_is_skipped(above):
+    assert read(above + "name,city,country\nann,rome,it\n")[0] == [{"name": "ann", "city": "rome", "country": "it"}]
+
+
+def test_file_that_two_delimiters_fit_needs_a_sep_line():
+    text = "Item;Price, EUR\r\nTea;1,50\r\nCoffee;2,75\r\n"
+    with pytest.raises(InvalidInput, match="could be ',' or ';'"):
+        read(text)
+    assert read(f"sep=;\n{text}")[0] == [{"Item": "Tea", "Price, EUR": "1,50"}, {"Item": "Coffee", "Price, EUR": "2,75"}]
+    assert read('"a","b;c"\n"1","x;y"\n')[0] == [{"a": "1", "b;c": "x;y"}]
+
+
+@pytest.mark.parametrize("delimiter", [";", "\t", "|"])
+@pytest.mark.parametrize(("column", "prices"), [("Price, EUR", ["1,50", "2"]), ("Price, EUR, net", ["1,50", "2,75"])])
+def test_rows_decide_between_the_delimiters_in_a_header(delimiter, column, prices):
+    text = f"Item{delimiter}{column}\n" + "".join(f"Tea{delimiter}{price}\n" for price in prices)
+    assert read(text) == ([{"Item": "Tea", column: price} for price in prices], [])
 
 
 def test_header_line_can_be_given():

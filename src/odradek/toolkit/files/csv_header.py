@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import csv
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
 DELIMITERS: Final = ",;\t|"
@@ -31,6 +31,17 @@ def dialect_of(line: str, given: str | None) -> Dialect:
     return Dialect(delimiter, 0 < bare.count(delimiter) == bare.count(delimiter + " "))
 
 
+def fitting_delimiters(lines: Sequence[str]) -> list[str]:
+    """The delimiters that split the first line, and give each of the others as many cells."""
+    unquoted_header = _QUOTED.sub("", lines[0])
+
+    def fits(delimiter: str) -> bool:
+        rows = csv.reader(lines, **dialect_of(lines[0], delimiter)._asdict())
+        return len({len(row) for row in rows}) == 1
+
+    return [delimiter for delimiter in DELIMITERS if len(lines) > 1 and delimiter in unquoted_header and fits(delimiter)]
+
+
 def is_blank(line: str) -> bool:
     return not line.strip().strip(DELIMITERS + '" ')
 
@@ -43,8 +54,8 @@ def without_empty_end(cells: list[str]) -> list[str]:
     return names
 
 
-def header_index(lines: Sequence[str], given: str | None) -> int:
-    """`lines` are the first non-blank lines, and `given` is the delimiter of a `sep=` line."""
+def header_index(lines: Sequence[str], given: str | None, after_blank: Collection[int]) -> int:
+    """`lines` are the first non-blank lines, and `after_blank` indexes those below a blank one. `given` is from a `sep=` line."""
     start = next((index for index in range(len(lines) - 1) if not _is_comment(lines[index], lines[index + 1], given)), len(lines) - 1)
     for index in range(start, min(len(lines) - 1, start + TITLES_MAX + 1)):
         dialect = dialect_of(lines[index], given)
@@ -60,9 +71,20 @@ def header_index(lines: Sequence[str], given: str | None) -> int:
         is_widest = all(sum(map(bool, one)) < len(names) for one in titles)
         # `Smith, John` is more likely a cell of a single column that lacks its quotes.
         is_data = any(map(_DATA.fullmatch, names)) or (len(names) == 2 and dialect.skipinitialspace)
+        # Among rows of text, only a blank line distinguishes a title of several cells from a header that lacks a name.
+        has_typed_rows = 2 * sum(any(map(_DATA.fullmatch, row)) for row in rows) > len(rows)
+        if not has_typed_rows and index not in after_blank and _may_be_header(lines[index - 1], dialect):
+            continue
         if is_widest and not is_data and 2 * sum(len(one) >= len(names) for one in rows) > len(rows):
             return index
     return start
+
+
+def _may_be_header(line: str, dialect: Dialect) -> bool:
+    """A spreadsheet pads a title with empty cells, and prose has a space after each comma."""
+    cells = _cells(line, dialect)
+    is_prose = dialect_of(line, dialect.delimiter) != dialect
+    return len(cells) > 1 and all(cells) and not is_prose and not line.startswith("#")
 
 
 def _cells(line: str, dialect: Dialect) -> list[str]:

@@ -14,7 +14,7 @@ from itertools import chain
 from typing import Final, NamedTuple
 
 from odradek.base.errors import InvalidInput, invalid_line
-from odradek.toolkit.files.csv_header import DELIMITERS, dialect_of, header_index, is_blank, without_empty_end
+from odradek.toolkit.files.csv_header import DELIMITERS, dialect_of, fitting_delimiters, header_index, is_blank, without_empty_end
 
 # The most lines that are searched for the header, and the most that are read ahead after the comments.
 HEAD_LINES_MAX: Final = 10_000
@@ -58,11 +58,12 @@ def rows_in(file: BufferedReader, name: str, header_line: int | None, on_note: C
     delimiter, filled = (None, filled) if given is None else (given[1], filled[1:])
     if not filled or (header_line or 0) > len(head_lines):
         raise InvalidInput(f"{name} has no table", "its first row must name the columns")
-    skipped_count = header_line - 1 if header_line else filled[header_index([head_lines[index] for index in filled], delimiter)]
+    skipped_count = header_line - 1 if header_line else _detected_header(head_lines, filled, delimiter)
     head = head_lines[skipped_count]
     if not header_line and skipped_count > filled[0]:
         on_note(f"{name}: skipped the lines above the header {head.strip()[:60]!r} in line {skipped_count + 1}; --header-line sets another")
-    dialect = dialect_of(head, delimiter)
+    sample = [head, *(head_lines[index] for index in filled if index > skipped_count)]
+    dialect = dialect_of(head, delimiter or _detected_delimiter(name, sample))
     rows = csv.reader(chain(head_lines[skipped_count:], texts), strict=True, **dialect._asdict())
     try:
         names = without_empty_end(next(rows, []))
@@ -93,6 +94,21 @@ def rows_in(file: BufferedReader, name: str, header_line: int | None, on_note: C
         raise invalid_line(
             name, skipped_count + rows.line_num, f"is not valid CSV: {error}", 'write a quote inside quotes twice: "5"" wide"'
         ) from error
+
+
+def _detected_header(lines: list[str], filled: list[int], delimiter: str | None) -> int:
+    """Return its index. `filled` indexes the lines that are not blank."""
+    after_blank = {position for position, index in enumerate(filled) if index > 0 and is_blank(lines[index - 1])}
+    return filled[header_index([lines[index] for index in filled], delimiter, after_blank)]
+
+
+def _detected_delimiter(name: str, sample: list[str]) -> str | None:
+    """None leaves the choice to the header. Raises InvalidInput if several delimiters fit, as in `Price, EUR;Item` and `1,50;Tea`."""
+    fitting = fitting_delimiters(sample)
+    if len(fitting) > 1:
+        choices = " or ".join(repr(delimiter) for delimiter in fitting)
+        raise InvalidInput(f"{name}: the delimiter could be {choices}", "add a first line that names it, such as sep=;")
+    return fitting[0] if fitting else None
 
 
 def _advice_for_extra_cells(cells: list[str], column_count: int, delimiter: str) -> str:
