@@ -38,8 +38,8 @@ _PRIMITIVES: Final[Mapping[str, Sequence[str]]] = {
     "boolean": ("if type(value) is not bool: raise Unsupported", "out.append(value)"),
     "int": (*_INTEGER, "elif -2**31 <= value < 2**31: write_long(value, out)", "else: raise Unsupported"),
     "long": (*_INTEGER, "elif -2**63 <= value < 2**63: write_long(value, out)", "else: raise Unsupported"),
-    "float": ("if type(value) is not float: value = exact_float(value)", "out += pack_float(value)"),
-    "double": ("if type(value) is not float: value = exact_float(value)", "out += pack_double(value)"),
+    "float": ("if type(value) is not float: value = exact_float(value, 2**24)", "out += pack_float(value)"),
+    "double": ("if type(value) is not float: value = exact_float(value, 2**53)", "out += pack_double(value)"),
     "bytes": ("if type(value) is not bytes: raise Unsupported", *_SIZED_BYTES),
     "string": ("if type(value) is not str: raise Unsupported", "value = value.encode()", *_SIZED_BYTES),
 }
@@ -212,8 +212,8 @@ def _indented(lines: Sequence[str]) -> list[str]:
     return [f"    {line}" for line in lines]
 
 
-def _exact_float(value: Any) -> float:
-    if type(value) is not int or abs(value) > 2**53:
+def _exact_float(value: Any, exact_max: int) -> float:
+    if type(value) is not int or abs(value) > exact_max:
         raise _Unsupported
     return float(value)
 

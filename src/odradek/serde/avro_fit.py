@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import datetime
 import math
+import sys
+from array import array
 from collections.abc import Callable, Mapping, Sequence
 from decimal import Decimal
 from numbers import Integral, Real
@@ -24,6 +26,7 @@ Check = Callable[[Any], None]
 TYPE_HINT: Final = "-type"
 _SHOWN_MAX: Final = 60
 # The smallest number that rounds to infinity in 32 bits.
+_FLOATS: Final = ("float", "double")
 _FLOAT_OVERFLOW: Final = 2.0**128 - 2.0**103
 _RANGES: Final = {"int": (-(2**31), 2**31 - 1), "long": (-(2**63), 2**63 - 1)}
 _CLASSES: Final[Mapping[str, tuple[type, ...]]] = {
@@ -112,10 +115,11 @@ class _Compiler:
 
     def check_of(self, schema: Any) -> Check:
         if isinstance(schema, str):
-            if schema in self._named or schema not in (*_RANGES, *_CLASSES, "float", "double"):
+            if schema in self._named or schema not in (*_RANGES, *_CLASSES, *_FLOATS):
                 # Looked up for each value, because a type may contain itself.
                 return lambda value: self._named[schema](value)
-            return _primitive(schema)
+            plain = _primitive(schema)
+            return _reporting_rounding(schema, plain, self._where) if schema in _FLOATS and self._where else plain
         if isinstance(schema, Sequence):
             return self._union(schema)
         logical = schema.get("logicalType")
@@ -184,9 +188,11 @@ class _Compiler:
         return check
 
     def _union(self, branches: Sequence[Any]) -> Check:
-        # Of several time types, the first that accepts a value need not be the one that is written.
+        # Of several time or number types, the first that accepts a value need not be the one that is written.
         times = [one for one in branches if is_time_type(one)]
-        checks = [self._check_at(None if len(times) > 1 and one in times else self._where, one) for one in branches]
+        numbers = [branch for branch in branches if branch in ("int", "long", *_FLOATS)]
+        competing = [branch for group in (times, numbers) if len(group) > 1 for branch in group]
+        checks = [self._check_at(None if branch in competing else self._where, branch) for branch in branches]
         names = [branch if isinstance(branch, str) else branch.get("name", branch["type"]) for branch in branches]
         others = [check for check, name in zip(checks, names, strict=True) if name != "null"]
 
@@ -317,6 +323,17 @@ def _map(fits: Check) -> Check:
         except _Misfit as misfit:
             misfit.parts.append(f"[{key!r}]")
             raise
+
+    return check
+
+
+def _reporting_rounding(name: str, plain: Check, where: str) -> Check:
+    """Warns of an integer that the floating-point type rounds, such as an id."""
+
+    def check(value: Any) -> None:
+        plain(value)
+        if type(value) is int and abs(value) <= sys.float_info.max and array(name[0], [value])[0] != value:
+            report_loss(where, f"a {name} rounds a large integer; use long or decimal")
 
     return check
 
