@@ -57,7 +57,8 @@ _TEXTS: Final = {
     Cause.UNFIT: ("Values of the column {} do not fit its type in this copy", "To store them, {widen}."),
     Cause.UNAVAILABLE: (
         "Updates had a placeholder instead of the unchanged, TOASTed value of {}",
-        "Set REPLICA IDENTITY FULL or the source's topic.repair=true, and snapshot the table again.",
+        "Set REPLICA IDENTITY FULL or the source's topic.repair=true, and snapshot the table again. "
+        "If the database has the placeholder's text as a value, change that value.",
     ),
     Cause.REJECTED: ("Changes were rejected and skipped", "Fix the logged error, and snapshot the table again."),
 }
