@@ -309,16 +309,17 @@ class StatementParser:
         cursor.expect("INTO")
         position, name = cursor.position, self._source_name()
         properties = self._properties()
-        if properties or self._at_query():
+        if properties or self._at_inserted_query():
             return ast.InsertSelect(name, self._queries.query(), properties, position=position)
         columns_position, columns = cursor.position, self._column_names()
-        if self._at_query():
+        if self._at_inserted_query():
             hint = "Omit the list, and give the query's columns those names with AS. To fill a table once, use CREATE TABLE AS."
             raise NotSupported("INSERT INTO ... SELECT does not support a list of columns.", columns_position, hint)
         cursor.expect("VALUES")
         return ast.InsertValues(name, columns, cursor.separated(self._values), position=position)
 
-    def _at_query(self) -> bool:
+    def _at_inserted_query(self) -> bool:
+        """Unlike elsewhere, VALUES and a list of columns start no query."""
         return self._cursor.at("SELECT") or self._cursor.at("WITH") or self._cursor.at("(", "SELECT")
 
     def _column_names(self) -> tuple[str, ...]:
