@@ -25,8 +25,8 @@ Check = Callable[[Any], None]
 # The key that selects the record of a union in fastavro.
 TYPE_HINT: Final = "-type"
 _SHOWN_MAX: Final = 60
-# The smallest number that rounds to infinity in 32 bits.
 _FLOATS: Final = ("float", "double")
+# The smallest number that rounds to infinity in 32 bits.
 _FLOAT_OVERFLOW: Final = 2.0**128 - 2.0**103
 _RANGES: Final = {"int": (-(2**31), 2**31 - 1), "long": (-(2**63), 2**63 - 1)}
 _CLASSES: Final[Mapping[str, tuple[type, ...]]] = {
