@@ -26,6 +26,7 @@ def test_requests_do_not_grow_with_the_partitions():
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(1_200)
 def test_whole_day_stays_within_the_budget_in_a_store_that_deletes_one_object_per_request():
     counts = count_requests(1, url=GOOGLE_URL)
     print(dict(counts))

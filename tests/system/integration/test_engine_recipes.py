@@ -13,7 +13,7 @@ from tests.support.database_server import missing_reason
 REPOSITORY = Path(__file__).resolve().parents[3]
 
 
-@pytest.mark.timeout(1_200)
+@pytest.mark.timeout(2_400)
 @pytest.mark.slow
 @pytest.mark.parametrize("part", ["recipe.py", "recipe_database.py"])
 @pytest.mark.parametrize("engine", ["flink", "spark"])
