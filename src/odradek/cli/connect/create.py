@@ -37,8 +37,9 @@ def run(options: argparse.Namespace) -> int:
                 outcome = "unchanged" if client.ask("GET", "connectors", file.name, "config") == config else "changed"
             client.ask("PUT", "connectors", file.name, "config", body=config)
         except CommandFailed as failure:
-            what = failure.what if failure.what.startswith(f"{path} ") else f"{path}: {failure.what}"
-            report.failures.append(CommandFailed(what, why=failure.why, help_line=failure.help_line, code=failure.code))
+            report.failures.append(
+                CommandFailed(f"{path}: {failure.what}", why=failure.why, help_line=failure.help_line, code=failure.code)
+            )
             continue
         report.done_count += 1
         report.lines.append(f"{outcome} {file.name}")
