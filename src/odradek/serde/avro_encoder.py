@@ -16,7 +16,7 @@ from typing import Any, Final, final
 
 from fastavro.write import LOGICAL_WRITERS
 
-from odradek.serde.avro_fit import TYPE_HINT, branch_tests
+from odradek.serde.avro_fit import EXACT_INTEGER_MAX, TYPE_HINT, branch_tests
 from odradek.serde.losses import time_loss
 
 FastEncoder = Callable[[Any], bytes | None]
@@ -38,8 +38,8 @@ _PRIMITIVES: Final[Mapping[str, Sequence[str]]] = {
     "boolean": ("if type(value) is not bool: raise Unsupported", "out.append(value)"),
     "int": (*_INTEGER, "elif -2**31 <= value < 2**31: write_long(value, out)", "else: raise Unsupported"),
     "long": (*_INTEGER, "elif -2**63 <= value < 2**63: write_long(value, out)", "else: raise Unsupported"),
-    "float": ("if type(value) is not float: value = exact_float(value, 2**24)", "out += pack_float(value)"),
-    "double": ("if type(value) is not float: value = exact_float(value, 2**53)", "out += pack_double(value)"),
+    "float": (f"if type(value) is not float: value = exact_float(value, {EXACT_INTEGER_MAX['float']})", "out += pack_float(value)"),
+    "double": (f"if type(value) is not float: value = exact_float(value, {EXACT_INTEGER_MAX['double']})", "out += pack_double(value)"),
     "bytes": ("if type(value) is not bytes: raise Unsupported", *_SIZED_BYTES),
     "string": ("if type(value) is not str: raise Unsupported", "value = value.encode()", *_SIZED_BYTES),
 }

@@ -24,8 +24,10 @@ Check = Callable[[Any], None]
 
 # The key that selects the record of a union in fastavro.
 TYPE_HINT: Final = "-type"
+# Each floating-point type holds every integer up to this one.
+EXACT_INTEGER_MAX: Final = {"float": 2**24, "double": 2**53}
 _SHOWN_MAX: Final = 60
-_FLOATS: Final = ("float", "double")
+_FLOATS: Final = tuple(EXACT_INTEGER_MAX)
 # The smallest number that rounds to infinity in 32 bits.
 _FLOAT_OVERFLOW: Final = 2.0**128 - 2.0**103
 _RANGES: Final = {"int": (-(2**31), 2**31 - 1), "long": (-(2**63), 2**63 - 1)}

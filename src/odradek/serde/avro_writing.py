@@ -10,15 +10,13 @@ from array import array
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, time
 from numbers import Integral
-from typing import Any, Final, final
+from typing import Any, final
 
 from odradek.serde.avro_defaults import Defaults
-from odradek.serde.avro_fit import TYPE_HINT, NamedBranch, branch_tests, is_time_type
+from odradek.serde.avro_fit import EXACT_INTEGER_MAX, TYPE_HINT, NamedBranch, branch_tests, is_time_type
 from odradek.serde.losses import report_loss, time_loss
 
 Prepare = Callable[[Any], Any]
-
-_EXACT_INTEGER_MAX: Final = {"float": 2**24, "double": 2**53}
 
 
 def preparation(schema: Any, defaults: Defaults) -> Prepare | None:
@@ -124,7 +122,7 @@ def _loss(schema: Any, value: Any) -> float:
     if kind in ("float", "double"):
         # An integer that keeps all its digits ranks with the logical types, so the order of the union decides between them.
         if isinstance(value, Integral):
-            return 1 if abs(int(value)) <= _EXACT_INTEGER_MAX[kind] else 2 + (kind == "float")
+            return 1 if abs(int(value)) <= EXACT_INTEGER_MAX[kind] else 2 + (kind == "float")
         return int(kind == "float")
     if kind == "fixed" and logical not in (None, "decimal"):
         return 2  # its check accepts objects of any class
